@@ -18,6 +18,8 @@ from .arguments import Commands, CommaSeparated, seconds
 if TYPE_CHECKING:
     from pybernetes.testbed.core.report import Progress, Report
 
+NODE_CPU, NODE_MEMORY = "256", "1Ti"
+"""Whether fake pods fit on a node must not depend on the machine."""
 BAR_CELLS = 20
 PLAIN_LINES = 10
 """The number of progress lines that a log gets for all plans, besides one for each finding."""
@@ -33,7 +35,10 @@ def add_command(commands: Commands) -> None:
         " bed failed for some plans."
     )
     add = parser.add_argument
-    help = "YAML files, applied in name order; *.delete.yaml is deleted, setup/ is installed first"
+    help = (
+        "a kuttl test case, or YAML files that are applied in name order; *.delete.yaml is deleted,"
+        " setup/ is installed first"
+    )
     add("scenario", metavar="SCENARIO_DIR", help=help)
     add("operator", metavar="COMMAND", nargs="+", help="the operator, after --; it gets KUBECONFIG")
     add("--junit", metavar="FILE", type=Path, help="also write the report as JUnit XML")
@@ -43,6 +48,21 @@ def add_command(commands: Commands) -> None:
     add("--kubernetes-version", metavar="VERSION", default="", help=help)
     help = "feature gates of the API, as NAME=true or NAME=false; can be repeated"
     add("--feature-gates", metavar="LIST", default="", action=CommaSeparated, help=help)
+    add("--nodes", metavar="N", type=int, default=1, help="number of nodes (default 1)")
+    help = "set a variable for the operator; can be repeated"
+    add("--env", metavar="NAME=VALUE", dest="variables", type=_variable, action="append", help=help)
+    _add_options(parser)
+
+
+def _variable(text: str) -> tuple[str, str]:
+    name, equals, value = text.partition("=")
+    if not (name and equals):
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
+    return name, value
+
+
+def _add_options(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
 
     def option(flag: str, metavar: str, help: str, dest: str = "", **settings: Any) -> None:
         """Add a flag for a field of `Options`, which has the default."""
@@ -52,10 +72,16 @@ def add_command(commands: Commands) -> None:
     def duration(flag: str, dest: str, help: str) -> None:
         option(flag, "SECONDS", help, dest, type=seconds)
 
+    help = "install this kustomization, chart or YAML, and run COMMAND in place of its pod"
+    option("--deploy", "PATH", help, type=Path)
+    option("--deployment", "NAME[/CONTAINER]", "the operator's, if --deploy has several")
+    help = "with --deploy, let the operator reach other hosts; only one copy runs at a time"
+    add("--host-network", action="store_true", help=help)
     option("--namespace", "NAME", "namespace of the scenario and the operator (default: default)")
-    help = "run the operator as this ServiceAccount of setup/ (default: as an administrator)"
+    help = "run the operator as this ServiceAccount (default: that of --deploy, or an admin)"
     option("--service-account", "[NAMESPACE/]NAME", help)
     option("--webhook-service", "NAME", "send the webhooks of this Service to the operator")
+    option("--webhook-port", "PORT", "the port of its webhooks, if that is fixed", type=int)
     help = "objects or a field not to compare; * is a wildcard; can be repeated"
     option("--ignore", "KIND[/NAME][:FIELD]", help, action="append")
     help = (
@@ -122,22 +148,26 @@ def _report(arguments: argparse.Namespace) -> "Report":
 
     import uvloop
 
-    from pybernetes.cluster.validation import validate_release
+    from pybernetes.cluster.validation import validate
     from pybernetes.testbed import directory
     from pybernetes.testbed.clusters import EMPTY
+    from pybernetes.testbed.core.reproduction import literal
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
 
     command = _command(arguments.words, arguments.operator)
     scenario = directory.scenario_of(Path(arguments.scenario))
-    release = {name: value for name in RELEASE if (value := getattr(arguments, name))}
-    validate_release(origin := replace(EMPTY, **release))
-    if release:
-        values = ", ".join(f'{name}="{value}"' for name, value in release.items())
+    settings = {name: value for name in RELEASE if (value := getattr(arguments, name))}
+    settings |= {} if arguments.nodes == 1 else {"nodes": arguments.nodes}
+    validate(origin := replace(EMPTY, node_cpu=NODE_CPU, node_memory=NODE_MEMORY, **settings))
+    if settings:
+        values = ", ".join(f"{name}={literal(value, '')}" for name, value in settings.items())
         marker = f"# needs @pytest.mark.pybernetes({values})"
         scenario = replace(scenario, code=(marker, *scenario.code))
     given = (each.name for each in fields(Options) if each.name in arguments)
-    options = Options(**{name: getattr(arguments, name) for name in given})
+    options = Options(
+        env=dict(arguments.variables or ()), **{name: getattr(arguments, name) for name in given}
+    )
 
     async def run(display: Display) -> "Report":
         task = asyncio.current_task()

@@ -95,7 +95,7 @@ def _scope(namespace: str) -> str:
 
 def literal(value: object, namespace: str) -> str:
     """Return a value as code, in which a test's random namespace is that of the new test."""
-    text = json.dumps(value, ensure_ascii=False)
+    text = repr(value) if isinstance(value, bool) else json.dumps(value, ensure_ascii=False)
     if not namespace:
         return text
     text = text.replace(f'"{namespace}"', "pyb.namespace")

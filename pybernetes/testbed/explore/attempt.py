@@ -25,8 +25,8 @@ async def attempt(
     setting: Setting, baseline: Baseline, slots: Slots, plan: Plan, *, is_patient: bool
 ) -> Attempt:
     """Run a plan until the first step that differs. Raises ClusterError if that is in doubt."""
-    async with slots.working(token := object()), running(setting) as run:
-        driver = _Driver(setting, baseline, run, plan, is_patient, slots, token)
+    async with slots.working(), running(setting) as run:
+        driver = _Driver(setting, baseline, run, plan, is_patient, slots)
         async with in_background(driver.cause_conflict()):
             result = await driver.drive()
         if result.differences or plan.kind == "control":
@@ -43,11 +43,10 @@ class _Driver:
         plan: Plan,
         is_patient: bool,
         slots: Slots,
-        token: object,
     ) -> None:
         self._baseline, self._run, self._plan = baseline, run, plan
         self._quiet_s, self._is_patient = setting.options.quiet_s, is_patient
-        self._slots, self._token = slots, token
+        self._slots = slots
         self._steps = len(baseline.activities[0])
         self._final = max(n * bool(each.changed) for n, each in enumerate(baseline.activities[0]))
         self._trace: list[State] = []
@@ -235,7 +234,7 @@ class _Driver:
         """Record an undisturbed step after waiting as long as a run that differs."""
         self._has_fired = not await self._converge(self._quiet_s)
         if self._has_fired:  # whatever differs afterwards is late
-            async with self._slots.lent(self._token):
+            with self._slots.lent():
                 await asyncio.sleep(self._patience_s)
         self._baseline.repeats_writes |= await self._run.rest(self._quiet_s) is not None
         self._trace.append(self._run.observer.state())
@@ -243,7 +242,7 @@ class _Driver:
 
     async def _outlast(self, pause_s: float) -> None:
         if pause_s:
-            async with self._slots.lent(self._token):
+            with self._slots.lent():
                 await self._run.outlast(pause_s)
 
     def _differences(self) -> list[Difference]:
@@ -292,6 +291,6 @@ class _Driver:
             elif is_last:
                 self._waited_s = deadline - began
                 return found
-            async with self._slots.lent(self._token):
+            with self._slots.lent():
                 await run.wait_for_change(max(0, deadline - now))
                 woke = time.monotonic()

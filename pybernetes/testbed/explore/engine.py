@@ -52,6 +52,7 @@ from ..core.reference import Difference
 from ..core.report import Outcome, Progress, Report, Result
 from ..core.reproduction import Start
 from ..core.states import Ignores
+from ..launch import Settings
 from ..operator import Command
 from ..settling import components_of
 from ..snapshot import Snapshot, take
@@ -89,18 +90,25 @@ async def explore(
     running, also after a cancellation.
     """
     began, ignores = time.monotonic(), Ignores(options.ignore)
+    launch = await _launch_settings(options)
+    if launch.is_exclusive:
+        if (options.jobs or 1) > 1:
+            raise ValueError("jobs: must be 1, because the operator has fixed ports on the host")
+        options = replace(options, jobs=1)
     on_progress(Progress(0, 0, 0))
     exploration = None
     async with ClusterPool() as pool:
         limit = asyncio.timeout(options.time_limit_s)
         try:
             async with limit:
-                snapshot = await _persist(partial(_set_up, pool, origin, scenario, options))
+                snapshot = await _persist(partial(_set_up, pool, origin, scenario, options, launch))
                 records = filter(
                     None, (decode(each.key, each.value, snapshot.spec) for each in snapshot.records)
                 )
                 start = dict(records)
-                setting = Setting(scenario, command, options, pool, snapshot, start, ignores)
+                setting = Setting(
+                    scenario, command, options, launch, pool, snapshot, start, ignores
+                )
                 baseline = await _persist(partial(_record_baseline, setting))
                 exploration = _Exploration(setting, baseline, on_progress)
                 await exploration.run()
@@ -115,6 +123,25 @@ async def explore(
     report = exploration.report(time.monotonic() - began, random_namespace)
     found = (replace(e, replay=replay((*e.plans, UNDISTURBED)[0])) for e in report.findings)
     return replace(report, findings=tuple(found))
+
+
+async def _launch_settings(options: Options) -> Settings:
+    project = None
+    if options.deploy:
+        from ..deploy import read  # slow to import
+
+        project = await asyncio.to_thread(
+            read, options.deploy, deployment=options.deployment, namespace=options.namespace
+        )
+    return Settings(
+        project,
+        options.service_account,
+        options.env,
+        options.cwd,
+        options.webhook_service,
+        options.webhook_port,
+        options.host_network,
+    )
 
 
 async def _persist(
@@ -138,12 +165,16 @@ async def _record_baseline(setting: Setting) -> Baseline:
 
 
 async def _set_up(
-    pool: ClusterPool, origin: ClusterSpec | Snapshot, scenario: Scenario, options: Options
+    pool: ClusterPool,
+    origin: ClusterSpec | Snapshot,
+    scenario: Scenario,
+    options: Options,
+    launch: Settings,
 ) -> Snapshot:
     """Return the starting point of all runs."""
     if (
         isinstance(origin, Snapshot)
-        and not scenario.setup
+        and not (scenario.setup or launch.deploy)
         and origin.namespace == options.namespace
     ):
         return origin
@@ -158,6 +189,10 @@ async def _set_up(
             raise ValueError(f"namespace: {error.message}") from None
         components = await components_of(spec, stack)
         settle = partial(components.settle, options.settle_s * slowdown(), ignore_blocked=True)
+        if launch.deploy:
+            from ..deploy import install
+
+            await install(launch.deploy, connection, options.namespace)
         try:
             await settle()
             if scenario.setup is not None:
@@ -219,7 +254,7 @@ class _Exploration:
         async with task_group() as self._tasks:
             for plan in self._plans:
                 await self._slots.live.acquire()
-                async with self._slots.working(plan):  # queue behind the repetitions
+                async with self._slots.working():  # queue behind the repetitions
                     self._tasks.create_task(self._explore(plan))
                 await asyncio.sleep(0)
 
@@ -348,7 +383,10 @@ class _Exploration:
             f"The ignore pattern {each} matched nothing." for each in sorted(setting.ignores.unused)
         ]
         notes += baseline.notes
-        remarks = [*setting.scenario.notes]
+        remarks = [
+            *setting.scenario.notes,
+            *(deploy.notes if (deploy := setting.launch.deploy) else ()),
+        ]
         (notes if options.faults else remarks).extend(f"Not tried: {e}." for e in self._unplanned)
         if late := [str(races[each]) for each in races if each in self._late]:
             notes.append(findings.late_note(late))

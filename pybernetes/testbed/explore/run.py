@@ -1,21 +1,17 @@
 """One run of a scenario: a fresh cluster, the operator behind a proxy, and waiting for both."""
 
 import asyncio
-import tempfile
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
-from pathlib import Path
 
 from pybernetes.client.connection import Connection, open_connection
 from pybernetes.client.settle import Components, NotSettledError
-from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from .. import accounts
 from ..accounts import FIELD_MANAGER
 from ..clusters import ClusterPool
 from ..core import history
@@ -24,11 +20,10 @@ from ..core.reference import Difference
 from ..core.report import Step
 from ..core.requests import Request
 from ..core.states import Ignores, Key
+from ..launch import Settings, launch
 from ..operator import Command, Operator, OperatorError, OperatorExited, first_of
-from ..proxy.server import FaultProxy
 from ..settling import components_of
 from ..snapshot import Snapshot
-from ..webhooks import Webhooks
 from .observer import Observer, observing
 from .scenario import AssertedStep, ExploreError, Options, Scenario, Target
 from .tasks import in_background, slowdown
@@ -60,6 +55,7 @@ class Setting:
     scenario: Scenario
     command: Command
     options: Options
+    launch: Settings
     pool: ClusterPool
     snapshot: Snapshot
     start: Mapping[Key, Json]
@@ -86,11 +82,9 @@ class Run:
         components: Components,
         observer: Observer,
         operator: Operator,
-        webhook_port: int,
     ) -> None:
         self._options, self._ignores = setting.options, setting.ignores
         self._connection, self._components = connection, components
-        self._webhook_port = webhook_port
         self.observer, self.operator = observer, operator
         self.on_settle: Callable[[], Awaitable[object]] = lambda: self.rest(self._options.quiet_s)
         """What a scenario's own `settle` does."""
@@ -134,9 +128,7 @@ class Run:
     async def start(self) -> None:
         """Start the operator. Raises Stuck."""
         try:
-            await self.operator.start(
-                self._settle_s, admin=self._connection, webhook_port=self._webhook_port
-            )
+            await self.operator.start(self._settle_s, admin=self._connection)
         except OperatorError as error:
             if not (self.is_disturbed and isinstance(error, OperatorExited)):
                 raise Stuck(Difference("crash", message=str(error))) from None
@@ -314,27 +306,24 @@ class Run:
 @asynccontextmanager
 async def running(setting: Setting) -> AsyncIterator[Run]:
     """Yield a run whose operator has not started yet; afterwards nothing of it is left."""
-    options = setting.options
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pybernetes-run-")))
         spec = await enter(setting.pool.fresh(setting.snapshot))
         connection = await enter(open_connection(spec.kubeconfig, field_manager=FIELD_MANAGER))
-        client, namespace = connection.client, options.namespace
-        upstream = await accounts.of_operator(
-            spec.kubeconfig, directory, spec.pki, client, options.service_account, namespace
+        operator = await enter(
+            launch(
+                setting.command,
+                setting.launch,
+                connection,
+                kubeconfig=spec.kubeconfig,
+                ca_dir=spec.pki,
+                namespace=setting.options.namespace,
+            )
         )
-        env, port = options.env or {}, free_port() if options.webhook_service else 0
-        if port:
-            webhooks = Webhooks(client, options.webhook_service, directory / "webhooks", port)
-            env = {**webhooks.variables, **env}
-            await webhooks.redirect()
         components = await components_of(spec, stack)
         await components.settle(ignore_blocked=True)
         observer = await enter(observing(spec, setting.start, setting.ignores))
-        proxy = await enter(FaultProxy(upstream))
-        operator = await enter(Operator(setting.command, proxy, env=env, cwd=options.cwd))
-        run = Run(setting, spec, connection, components, observer, operator, port)
+        run = Run(setting, spec, connection, components, observer, operator)
         await enter(aclosing(run.steps))
         await enter(in_background(run.supervise()))
         await enter(in_background(run.ping()))

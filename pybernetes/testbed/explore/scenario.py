@@ -71,10 +71,15 @@ class Options:
 
     namespace: str = "default"
     """The namespace of the scenario and of the operator's kubeconfig; it is created if needed."""
+    deploy: Path | None = None
+    """The kustomization, chart or YAML that installs the operator, as in `pyb.operator`."""
+    deployment: str = ""
+    host_network: bool = False
     service_account: str = ""
     """Run the operator as this ServiceAccount, `NAME` or `NAMESPACE/NAME`."""
     webhook_service: str = ""
     """The Service whose webhooks the operator serves, as in `pyb.operator`."""
+    webhook_port: int = 0
     env: Mapping[str, str] | None = None
     cwd: Path | None = None
     time_limit_s: float = TIME_LIMIT_S
@@ -119,6 +124,8 @@ class Options:
             )
         if not all(map(callable, self.invariants)):
             raise ValueError("invariants: each must be a function of the list of all objects")
+        if self.deployment and not self.deploy:
+            raise ValueError("deployment: needs deploy")
         found = re.fullmatch(r"([0-9]{1,4})/([0-9]{1,4})", str(self.shard))
         if not found or not 0 < int(found[1]) <= int(found[2]):
             raise ValueError(f"shard: Invalid value: {self.shard!r}: must be like 1/4, up to 4/4")
@@ -127,8 +134,12 @@ class Options:
         """Return the call that starts the operator in a normal test."""
         quiet_s = max(self.quiet_s, math.ceil(pause_s))
         values = {
+            "deploy": str(self.deploy or ""),
+            "deployment": self.deployment,
+            "host_network": self.host_network,
             "service_account": self.service_account,
             "webhook_service": self.webhook_service,
+            "webhook_port": self.webhook_port,
             "env": {name: str(value) for name, value in (self.env or {}).items()},
             "cwd": str(self.cwd or ""),
             "quiet_s": quiet_s > QUIET_S and quiet_s,

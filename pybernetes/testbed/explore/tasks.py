@@ -2,8 +2,8 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -48,44 +48,39 @@ class Slots:
         working = jobs or min(cores * RUNS_PER_CORE, JOBS_MAX)
         live = min(max(working, cores * LIVE_PER_CORE), JOBS_MAX, _free_bytes() // RUN_BYTES)
         self.is_exclusive = jobs == 1
-        self._working = asyncio.Semaphore(working)
+        self._free = working
+        self._freed, self._queue = asyncio.Event(), asyncio.Lock()
         self.live = asyncio.Semaphore(max(1, live))
         """Held during the first run of a plan."""
         self.waiting = 0
         self._on_change = on_change
-        self._holders: set[object] = set()
 
     @asynccontextmanager
-    async def working(self, run: object) -> AsyncIterator[None]:
+    async def working(self) -> AsyncIterator[None]:
         """Hold a slot for a block."""
-        await self._acquire(run)
+        async with self._queue:
+            while self._free <= 0:
+                self._freed.clear()
+                await self._freed.wait()
+        self._free -= 1
         try:
             yield
         finally:
-            self._release(run)
+            self._free += 1
+            self._freed.set()
 
-    @asynccontextmanager
-    async def lent(self, run: object) -> AsyncIterator[None]:
-        """Let another run have this one's slot while it waits."""
-        if not self.is_exclusive:
-            self._release(run)
+    @contextmanager
+    def lent(self) -> Iterator[None]:
+        """Let another run start while this one waits; afterwards, new runs wait for both."""
+        self._free += not self.is_exclusive
+        self._freed.set()
         self.waiting += 1
         self._on_change()
         try:
             yield
         finally:
             self.waiting -= 1
-        await self._acquire(run)
-
-    async def _acquire(self, run: object) -> None:
-        if run not in self._holders:
-            await self._working.acquire()
-            self._holders.add(run)
-
-    def _release(self, run: object) -> None:
-        if run in self._holders:
-            self._holders.remove(run)
-            self._working.release()
+            self._free -= not self.is_exclusive
 
 
 def slowdown() -> float:
