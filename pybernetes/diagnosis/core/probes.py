@@ -129,9 +129,11 @@ def describe(probe: Probe) -> str:
 
 
 def _failure(inquiry: Inquiry, run: Run, kind: str) -> Event | None:
+    # A probe that errored keeps a container unready, but never kills it.
+    prefix = kind if kind == "Readiness" else f"{kind} probe failed"
     for event in inquiry.warnings(run.pod, "Unhealthy"):
         is_for_container = event.involved_object.field_path.endswith(f"{{{run.container.name}}}")
-        if is_for_container and message_of(event).startswith(kind):
+        if is_for_container and message_of(event).startswith(prefix):
             return event
     return None
 

@@ -12,7 +12,7 @@ from pybernetes.api.core_v1 import Container, HTTPGetAction, LifecycleHandler
 from pybernetes.component.logs import get_logger
 
 from . import http_probe
-from .prober import Prober, port_number
+from .prober import Prober, UnknownPort, port_number
 
 FALLBACK = "LifecycleHTTPFallback"
 
@@ -51,18 +51,18 @@ async def _http_get(
     emit: Callable[[str, str], None],
 ) -> str:
     """Send an httpGet hook; return an error message, or "" for a response of any status."""
-    port = port_number(container, action.port)
     agent = f"kube-lifecycle/{prober.release.name}"
     try:
-        await http_probe.get(prober.socket_for, action, ip, port, agent)
+        port = port_number(container, action.port)
+        await prober.get(action, ip, port, agent)
     except http_probe.NotSecure as error:
         http_action = msgspec.structs.replace(action, scheme="HTTP")
         try:
-            await http_probe.get(prober.socket_for, http_action, ip, port, agent)
+            await prober.get(http_action, ip, port, agent)
         except http_probe.ProbeError:
             return str(error)
         prefix = f"request to HTTPS lifecycle hook {action.host or ip}:{port} got HTTP response"
         emit(FALLBACK, f"{prefix}, retry with HTTP succeeded")
-    except http_probe.ProbeError as error:
+    except (http_probe.ProbeError, UnknownPort) as error:
         return str(error)
     return ""

@@ -79,7 +79,7 @@ async def get(
 ) -> Response:
     """Send the request, following redirects to the same host. Raises ProbeError."""
     first = url = url_of(action, ip, port)
-    headers = {"User-Agent": agent} | _headers(action, url)
+    headers = {"User-Agent": agent} | headers_of(action, url)
     try:
         for _ in range(REDIRECTS_MAX):
             response = await _request(socket_for, url, headers)
@@ -99,7 +99,7 @@ async def get(
     raise ProbeError(f'Get "{url}": stopped after {REDIRECTS_MAX} redirects')
 
 
-def _headers(action: HTTPGetAction, url: str) -> dict[str, str]:
+def headers_of(action: HTTPGetAction, url: str) -> dict[str, str]:
     """Return the request headers; the probe's override the defaults. Raises ProbeError."""
     custom: dict[str, str] = {}
     for each in action.http_headers:

@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from http import HTTPStatus
 from time import perf_counter
 
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
@@ -23,6 +25,10 @@ log = get_logger("prober")
 
 Result = tuple[bool, str]
 """Whether the probe succeeded, and its output."""
+
+
+class UnknownPort(Exception):
+    """A probe or hook names a port that its container does not declare."""
 
 
 class Prober:
@@ -76,11 +82,17 @@ class Prober:
         finally:
             await session.close()
 
+    async def get(
+        self, action: HTTPGetAction, ip: str, port: int, agent: str
+    ) -> http_probe.Response:
+        """Send the request of a probe or hook. Raises ProbeError."""
+        return await http_probe.get(self.socket_for, action, ip, port, agent)
+
     async def _http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
         port = port_number(container, action.port)
         try:
             agent = f"kube-probe/{self.release.name}"
-            response = await http_probe.get(self.socket_for, action, ip, port, agent)
+            response = await self.get(action, ip, port, agent)
         except http_probe.ProbeError as error:
             return False, str(error)
         if response.status in http_probe.WARNING:
@@ -105,12 +117,18 @@ class Prober:
 
 
 class NoProber(Prober):
-    """A prober that always succeeds, for the fake runtime."""
+    """The prober of the fake runtime: every well-formed probe and hook succeeds."""
 
     async def perform(
         self, uid: str, container: Container, probe: Probe, ip: str, timeout_s: float
     ) -> Result:
-        return True, ""
+        return _dry_run(container, probe, ip)
+
+    async def get(
+        self, action: HTTPGetAction, ip: str, port: int, agent: str
+    ) -> http_probe.Response:
+        http_probe.headers_of(action, http_probe.url_of(action, ip, port))
+        return http_probe.Response(HTTPStatus.OK, location="", body_bytes=0)
 
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
         return True, ""
@@ -120,7 +138,27 @@ class InstantProber(NoProber):
     """A fake prober that waits for neither initialDelaySeconds nor successThreshold."""
 
     def known_verdicts(self, container: Container) -> dict[Kind, Verdict]:
-        return {kind: Verdict(passing=True) for kind in of(container)}
+        verdicts = {}
+        for kind, probe in of(container).items():
+            with suppress(UnknownPort):  # the probe's loop reports it
+                if _dry_run(container, probe, "")[0]:
+                    verdicts[kind] = Verdict(passing=True)
+        return verdicts
+
+
+def _dry_run(container: Container, probe: Probe, ip: str) -> Result:
+    """Prepare a probe without sending it. Raises UnknownPort."""
+    try:
+        if probe.exec is not None:
+            probe_command(container, probe.exec.command)
+        elif (action := probe.http_get) is not None:
+            url = http_probe.url_of(action, ip, port_number(container, action.port))
+            http_probe.headers_of(action, url)
+        elif probe.tcp_socket is not None:
+            port_number(container, probe.tcp_socket.port)
+    except (ConfigError, http_probe.ProbeError) as error:
+        return False, str(error)
+    return True, ""
 
 
 async def probe_loop(
@@ -179,10 +217,12 @@ def _timeout_message(container: Container, probe: Probe, ip: str, timeout_s: flo
 
 
 def port_number(container: Container, port: int | str | None) -> int:
-    """Resolve a port number or a named container port; 0 if the name is unknown."""
+    """Resolve a port number or a named container port. Raises UnknownPort."""
     if isinstance(port, int):
         return port
     for each in container.ports:
         if each.name == port:
             return each.container_port
-    return int(port) if port and port.isdigit() else 0
+    if port and port.isdecimal():
+        return int(port)
+    raise UnknownPort(f'container {container.name} has no port named "{port}"')

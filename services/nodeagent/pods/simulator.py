@@ -109,9 +109,9 @@ class Simulator:
             return
         uid, ip = pod.metadata.uid, pod.status.pod_ip
         if ip and pod.spec.host_network and ip == self._config.node_ip:
-            self._runtime.restore(uid, observed_of(pod))
+            self._runtime.restore(pod.metadata, observed_of(pod))
         elif ip and ip_address(ip) in ip_network(self._config.pod_cidr):
-            self._runtime.restore(uid, observed_of(pod))
+            self._runtime.restore(pod.metadata, observed_of(pod))
             self._addresses.restore(uid, ip)
 
 

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import field, replace
 from pathlib import Path
 
+from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.component.clock import Clock
 from pybernetes.machinery.dataclass import dataclass
 
@@ -37,6 +38,8 @@ from .protocol import (
     StartError,
     discard_event,
 )
+from .pulling import reference_of
+from .refusals import granted_capabilities, refuse_root
 
 KEPT_RUNS = 2
 KILLED, TERMINATED = 137, 143
@@ -73,6 +76,7 @@ class _Run:
 
 @dataclass(slots=True)
 class _Pod:
+    config: SandboxConfig
     sandbox: Sandbox | None = None
     runs: dict[str, list[_Run]] = field(default_factory=dict)
 
@@ -121,7 +125,7 @@ class FakeRuntime(ContainerRuntime):
         )
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        self._world.pods.setdefault(config.uid, _Pod()).sandbox = Sandbox(config.ip)
+        self._world.pods.setdefault(config.uid, _Pod(config)).sandbox = Sandbox(config.ip)
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -129,6 +133,11 @@ class FakeRuntime(ContainerRuntime):
         pod = self._world.pods.get(uid)
         if pod is None or pod.sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
+        reference_of(config.image)
+        refuse_root(pod.config, config, image_user=None)
+        granted_capabilities(config)
+        if config.target:
+            self._require_running(uid, config.target)
         program = self._world.program_of(config)
         run = _Run(
             ContainerRun(
@@ -182,9 +191,12 @@ class FakeRuntime(ContainerRuntime):
         """Request a sync of a pod."""
         self._world.on_change(uid)
 
-    def restore(self, uid: str, observed: Observed) -> None:
+    def restore(self, meta: ObjectMeta, observed: Observed) -> None:
         """Recreate a pod that an earlier process ran."""
-        pod = self._world.pods[uid] = _Pod(observed.sandbox)
+        config = SandboxConfig(
+            uid=meta.uid, name=meta.name, namespace=meta.namespace, hostname="", ip=""
+        )
+        pod = self._world.pods[meta.uid] = _Pod(config, observed.sandbox)
         for name, states in observed.runs.items():
             pod.runs[name] = [_Run(state, Program()) for state in states]
             for run in pod.runs[name]:
@@ -192,9 +204,7 @@ class FakeRuntime(ContainerRuntime):
                     run.ended.set()
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        run = self._running(uid, name)
-        if run is None:
-            raise StartError("ContainerNotRunning", f"container {name} is not running")
+        run = self._require_running(uid, name)
         run.state = replace(run.state, limits=limits)
         self._world.on_change(uid)
 
@@ -221,6 +231,7 @@ class FakeRuntime(ContainerRuntime):
     async def image_layers(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
+        reference_of(config.image)
         return ()
 
     async def logs(
@@ -240,14 +251,12 @@ class FakeRuntime(ContainerRuntime):
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> "FakeExec":
         """Start a fake command that echoes its arguments and its input."""
-        if self._running(uid, name) is None:
-            raise StartError("ContainerNotRunning", f"container {name} is not running")
+        self._require_running(uid, name)
         return FakeExec(command, stdin=stdin)
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> "FakeExec":
         """Start a fake attach session that echoes the container's name and its input."""
-        if self._running(uid, name) is None:
-            raise StartError("ContainerNotRunning", f"container {name} is not running")
+        self._require_running(uid, name)
         return FakeExec([name], stdin=stdin)
 
     async def dial(self, uid: str, port: int) -> socket.socket:
@@ -260,6 +269,11 @@ class FakeRuntime(ContainerRuntime):
         pod = self._world.pods.get(uid)
         runs = pod.runs.get(name) if pod else None
         return runs[-1] if runs and runs[-1].state.phase is Phase.RUNNING else None
+
+    def _require_running(self, uid: str, name: str) -> _Run:
+        if (run := self._running(uid, name)) is None:
+            raise StartError("ContainerNotRunning", f"container {name} is not running")
+        return run
 
     def _end(self, uid: str, run: _Run, code: int) -> None:
         if run.ended.is_set():

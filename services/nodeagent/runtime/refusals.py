@@ -3,19 +3,28 @@
 from pathlib import Path
 
 from ..config import Config
+from ..core.pods.capabilities import capabilities
 from ..core.pods.security import RUNTIME_DEFAULT, UNCONFINED, non_root_violation
 from .protocol import ContainerConfig, SandboxConfig, StartError
 
 APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
 
 
-def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str) -> None:
-    """Raise StartError if a runAsNonRoot container would run as root."""
+def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str | None) -> None:
+    """Raise StartError if a runAsNonRoot container would run as root. None: an unknown image."""
     if not config.security.must_not_be_root:
         return
     if message := non_root_violation(config.user, image_user):
         subject = f'(pod: "{pod.name}_{pod.namespace}({pod.uid})", container: {config.name})'
         raise StartError("CreateContainerConfigError", f"{message} {subject}")
+
+
+def granted_capabilities(config: ContainerConfig) -> frozenset[str]:
+    """Return a container's capabilities. Raises StartError for an unknown one."""
+    try:
+        return capabilities(config.security)
+    except ValueError as error:
+        raise StartError("CreateContainerError", str(error)) from error
 
 
 def refuse_apparmor(config: ContainerConfig) -> None:

@@ -93,9 +93,9 @@ class PodVolumes:
                 with self.metrics.mounting(uid, volume.name):
                     volume_paths[volume.name] = await self._image(pod, volume, references)
         self.metrics.in_use(uid)
+        container_mounts = mounts(container, variables, resolved)
         if self._config.runtime == "fake":
             return ContainerVolumes()
-        container_mounts = mounts(container, variables, resolved)
         root, warnings = self._root(pod), list[str]()
         bound = await in_thread(
             files.bind, root, container.name, container_mounts, volume_paths, warnings.append

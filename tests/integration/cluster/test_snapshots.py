@@ -231,10 +231,9 @@ def test_the_marker_works_rootless_and_explains_bad_arguments(pytester: pytest.P
 
 
 async def test_the_pods_of_a_pool_skip_probe_delays_but_follow_rules(pyb_factory: Clusters) -> None:
-    probe = {"tcpSocket": {"port": 80}, "initialDelaySeconds": 600}
-    probes = {"startupProbe": probe, "readinessProbe": probe | {"successThreshold": 9}}
-
-    def pod(name: str, ready: str = "0s") -> Json:
+    def pod(name: str, ready: str = "0s", port: int | str = 80) -> Json:
+        probe = {"tcpSocket": {"port": port}, "initialDelaySeconds": 600}
+        probes = {"startupProbe": probe, "readinessProbe": probe | {"successThreshold": 9}}
         metadata = {"name": name, "annotations": {"simulated.pybernetes.io/ready": ready}}
         spec = {"containers": [{"name": "c", "image": "any", **probes}]}
         return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
@@ -245,7 +244,7 @@ async def test_the_pods_of_a_pool_skip_probe_delays_but_follow_rules(pyb_factory
         taken = pyb.snapshot()
         assert not pyb.get(Pod, "copied").status.container_statuses[0].ready
     async with ClusterPool() as pool, pool.fresh(taken) as spec, connect(spec.kubeconfig) as client:
-        for each in (pod("new"), pod("held", "never"), pod("slow", "10m")):
+        for each in (pod("new"), pod("held", "never"), pod("slow", "10m"), pod("bad", port="typo")):
             await client.create(Pod, each, taken.namespace)
         await settling.settle(spec)
         pods = (await client.list(Pod, taken.namespace)).items

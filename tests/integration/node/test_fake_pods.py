@@ -69,6 +69,35 @@ def test_init_containers_and_jobs_finish_and_other_containers_keep_running(pyb: 
     assert pyb.get("job", "work")["status"]["succeeded"] == 1
 
 
+def test_containers_are_checked_as_by_a_kubelet(pyb: Pyb) -> None:
+    good, typo = {"httpGet": {"port": "web"}}, {"httpGet": {"port": "typo"}}
+    header = {"httpGet": {"port": 80, "httpHeaders": [{"name": "A", "value": "b\n"}]}}
+    non_root, mount = {"runAsNonRoot": True}, {"name": "v", "mountPath": "/v"}
+    cases = {
+        "image": ({"image": "app:"}, "InvalidImageName"),
+        "root": ({"securityContext": non_root | {"runAsUser": 0}}, "CreateContainerConfigError"),
+        "user-of-image": ({"securityContext": non_root}, "ready"),
+        "caps": ({"securityContext": {"capabilities": {"add": ["FLY"]}}}, "CreateContainerError"),
+        "path": ({"volumeMounts": [mount | {"subPathExpr": "$(A)"}]}, "CreateContainerConfigError"),
+        "image-volume": ({"volumeMounts": [mount | {"name": "i"}]}, "InvalidImageName"),
+        "readiness": ({"readinessProbe": typo}, "running"),
+        "header": ({"readinessProbe": header}, "running"),
+        "startup": ({"startupProbe": {"tcpSocket": {"port": "typo"}}}, "running"),
+        "liveness": ({"livenessProbe": typo | {"failureThreshold": 1}}, "ready"),
+        "hook": ({"lifecycle": {"postStart": typo}}, "exit 143"),
+        "valid": ({"lifecycle": {"postStart": good}, "readinessProbe": good}, "ready"),
+    }
+    main = MAIN | {"ports": [{"name": "web", "containerPort": 80}]}
+    volumes = [{"name": "v", "emptyDir": {}}, {"name": "i", "image": {"reference": "app:"}}]
+    for name, (fields, _) in cases.items():
+        pyb.apply(pod(name, containers=[main | fields], volumes=volumes, restartPolicy="Never"))
+    pyb.wait("pod", "valid", "Ready")
+    pyb.cluster.run(pyb.cluster.settled(60, ignore_blocked=True))
+    statuses = {each.metadata.name: each.status.container_statuses[0] for each in pyb.list(Pod)}
+    found = {name: "ready" if each.ready else state_of(each) for name, each in statuses.items()}
+    assert found == {name: state for name, (_, state) in cases.items()}
+
+
 @pytest.mark.usefixtures("helm")
 def test_helm_test_of_the_default_chart_passes(pyb: Pyb, tmp_path: Path) -> None:
     def helm(*arguments: str) -> str:

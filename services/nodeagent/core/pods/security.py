@@ -58,13 +58,15 @@ def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False
     )
 
 
-def non_root_violation(user: int | None, image_user: str) -> str:
+def non_root_violation(user: int | None, image_user: str | None) -> str:
     """Return why a runAsNonRoot container may not start; empty if it may.
 
     `user` is the runAsUser, if set. Source: kubelet, verifyRunAsNonRoot.
     """
     if user is not None:
         return "" if user else "container's runAsUser breaks non-root policy"
+    if image_user is None:  # the fake runtime has no images
+        return ""
     name = image_user.partition(":")[0]
     if name and not name.isdecimal():
         return (

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from ...config import Config
-from ...core.pods.capabilities import capabilities, numbers
+from ...core.pods.capabilities import numbers
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED
 from ..protocol import ContainerConfig, SandboxConfig, StartError
-from ..refusals import refuse_apparmor, refuse_root, seccomp_text
+from ..refusals import granted_capabilities, refuse_apparmor, refuse_root, seccomp_text
 from .seccomp import compiled, runtime_default
 
 PROFILES: Final = Path("/sys/kernel/security/apparmor/profiles")
@@ -26,8 +26,8 @@ def confinement(
     refuse_root(SandboxConfig(**{name: sandbox[name] for name in field_names}), config, image_user)
     refuse_apparmor(config)
     text = seccomp_text(node, security.seccomp)
+    granted = granted_capabilities(config)
     try:
-        granted = capabilities(security)
         if security.seccomp == RUNTIME_DEFAULT:
             text = json.dumps(runtime_default(granted))
         seccomp = "" if security.seccomp == UNCONFINED else compiled(text, granted)

@@ -56,7 +56,7 @@ async def test_an_exceeded_deadline_outlasts_the_sandbox_that_it_was_counted_fro
         sandbox = Sandbox(ip="127.99.0.2", created_at=clock.now() - timedelta(hours=1))
         worker = PodWorker(node.pod("late"), one_node.actions(config, runtime), client, clock)
         await runtime.start(lambda _uid: worker.poke())
-        runtime.restore(node.pod("late").metadata.uid, Observed(sandbox, {}))
+        runtime.restore(node.pod("late").metadata, Observed(sandbox, {}))
         async with asyncio.TaskGroup() as tasks:
             running = tasks.create_task(worker.run())
             await eventually(lambda: not worker.left())
