@@ -16,6 +16,7 @@ import pytest
 
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.client.raw import JsonPatch
+from pybernetes.client.resources import UnknownResource
 from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
@@ -23,7 +24,7 @@ from pybernetes.testbed import accounts
 from pybernetes.testbed.manifests import Manifest, objects
 from pybernetes.testbed.operator import is_listening
 
-from . import in_docker, teardown, waiting
+from . import forms, in_docker, teardown, waiting
 
 WAIT_S = 30.0
 SETTLE_S = 60.0
@@ -32,6 +33,7 @@ KUBECTL_S = 120.0
 HELM_S = 600.0
 """Twice the default of helm's own `--timeout`."""
 FIRST_UNPRIVILEGED_PORT = 1024
+DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
 
@@ -85,7 +87,7 @@ class Namespace(Generic[C]):
         """
         stored = []
         access = await self.cluster.access()
-        for manifest in manifests:
+        for manifest in [*map(forms.manifest_of, manifests)]:
             for tree in objects(manifest):
                 resource = await access.resource(tree["kind"], tree["apiVersion"])
                 metadata = tree.get("metadata") or {}
@@ -130,22 +132,44 @@ class Namespace(Generic[C]):
 
     async def get(self, kind: Any, name: str) -> Any:
         """Return an object. Raises NotFound."""
-        resource, client = await self._find(kind)
+        resource, name, client = await self._object(kind, name)
         return _view(kind, await client.get_raw(resource, name, self._namespace_for(resource)))
 
-    async def list(self, kind: Any, selector: str = "") -> Any:
-        """Return the objects that match a label selector."""
-        resource, client = await self._find(kind)
-        response = await client.list_raw(
-            resource, self._namespace_for(resource), label_selector=selector
-        )
-        return [_view(kind, each) for each in response]
+    async def list(self, kind: Any, selector: forms.Selector = "") -> Any:
+        """Return the objects of one or more kinds or categories that match a label selector."""
+        text, client = forms.selector_of(selector), (await self.cluster.access()).client
+        kinds = map(str.strip, kind.split(",")) if isinstance(kind, str) else [kind]
+        resources = [resource for each in kinds for resource in await self._resources(each)]
+        return [
+            _view(kind, obj)
+            for each in dict.fromkeys(resources)
+            for obj in await client.list_raw(each, self._namespace_for(each), label_selector=text)
+        ]
+
+    async def _resources(self, kind: Any) -> Sequence[Resource]:
+        """Return the resource of a kind, or those of a category such as `all`."""
+        try:
+            return [(await self._find(kind))[0]]
+        except UnknownResource:
+            access = await self.cluster.access()
+            get = partial(access.connection.rest.request, "GET", accept=DISCOVERY)
+            names = [
+                f"{each['resource']}.{group['metadata'].get('name', '')}".rstrip(".")
+                for path in ("/api", "/apis")
+                for group in orjson.loads((await get(path)).body)["items"]
+                for version in group["versions"]
+                for each in version.get("resources", ())
+                if kind in each.get("categories", ())
+            ]
+            if not names:
+                raise
+        return [await access.resource(name) for name in names]
 
     async def patch(
         self,
         kind: type | str,
-        name: str,
-        patch: Json | JsonPatch,
+        name: str | Json | JsonPatch,
+        patch: str | Json | JsonPatch | None = None,
         *,
         subresource: str = "",
         strategic: bool = False,
@@ -156,45 +180,52 @@ class Namespace(Generic[C]):
         `strategic`, the lists of a built-in kind are merged by key instead of replaced.
         `subresource="status"` writes the status.
         """
-        resource, client = await self._find(kind)
+        if patch is None and "/" in str(kind):
+            name, patch = "", name
+        resource, name, client = await self._object(kind, name)
+        tree = forms.patch_of(patch)
         patch_type = PatchType.STRATEGIC if strategic else PatchType.MERGE
-        if isinstance(patch, list):
+        if isinstance(tree, list):
             if strategic:
                 raise ValueError("patch: a strategic merge patch must be a dict, not a list")
             patch_type = PatchType.JSON
         namespace = self._namespace_for(resource)
         return await client.patch_raw(
-            resource, name, patch, namespace, patch_type=patch_type, subresource=subresource
+            resource, name, tree, namespace, patch_type=patch_type, subresource=subresource
         )
 
-    async def delete(self, kind: type | str, name: str) -> None:
+    async def delete(self, kind: type | str, name: str = "") -> None:
         """Delete an object; its dependents are deleted in the background. Raises NotFound."""
-        resource, client = await self._find(kind)
+        resource, name, client = await self._object(kind, name)
         await client.delete_raw(
             resource, name, self._namespace_for(resource), propagation="Background"
         )
 
-    async def wait(self, kind: Any, name: str, until: Any, timeout_s: float) -> Any:
+    async def wait(self, kind: Any, name: Any, until: Any, timeout_s: float | str) -> Any:
         """Wait until an object meets a condition, and return it. Raises AssertionError."""
-        resource, client = await self._find(kind)
-        if isinstance(until, str):
-            test, description = waiting.predicate_for(until), until.removeprefix("condition=")
-        else:
-            description = "in the expected state"
+        if until == "" and "/" in str(kind):
+            name, until = "", name
+        resource, name, client = await self._object(kind, name)
 
-            def test(obj: Json | None) -> bool:
-                return obj is not None and bool(until(_view(kind, obj)))
+        def test(obj: Json | None) -> bool:
+            return obj is not None and bool(until(_view(kind, obj)))
 
+        goal = (
+            waiting.Goal("in the expected state", test)
+            if callable(until)
+            else waiting.goal_of(until)
+        )
         diagnose = partial(self._diagnose, resource, name)
         obj = await waiting.wait(
             client,
             resource,
             name,
             self._namespace_for(resource),
-            test,
-            description,
-            timeout_s,
+            goal.test,
+            goal.description,
+            forms.seconds(timeout_s),
             diagnose,
+            goal.instead,
         )
         return _view(kind, obj)
 
@@ -211,35 +242,36 @@ class Namespace(Generic[C]):
             diagnosis = await report.of_cluster(connection, addresses, self.name)
         return "\n\n".join(report.blocks(diagnosis)) if diagnosis.findings else ""
 
-    async def settle(self, timeout_s: float = SETTLE_S) -> None:
+    async def settle(self, timeout_s: float | str = SETTLE_S) -> None:
         """Wait until neither the cluster nor an operator of `pyb.operator` has pending work.
 
         Every controller, the scheduler, the nodes and the proxy have then seen all writes before
         the call, and are idle. Raises AssertionError with the work still pending after `timeout_s`.
         """
-        await self.cluster.all_settled(timeout_s)
+        await self.cluster.all_settled(forms.seconds(timeout_s))
 
     async def logs(self, pod: str, *, container: str = "", previous: bool = False) -> str:
-        """Return the log of a pod's container.
+        """Return the log of a pod's container; `"deploy/web"` is one of that workload's pods.
 
         `container` selects one of several containers. With `previous`, the log is that of the
         container's previous instance.
         """
-        access = await self.cluster.access()
+        access, pod = await self.cluster.access(), await self.pod_name(pod)
         query = {"container": container, "previous": str(previous).lower()}
         body = await access.read(f"/api/v1/namespaces/{self.name}/pods/{pod}/log", query)
         return body.decode(errors="replace")
 
     async def exec(
-        self, pod: str, *command: str, container: str = "", stdin: str | None = None
+        self, pod: str, *command: forms.Word, container: str = "", stdin: str | None = None
     ) -> str:
         """Run a command in a pod's container and return its standard output.
 
         `container` selects one of several containers, and `stdin` is sent to the command. Raises
         CommandError if the command fails.
         """
-        access = await self.cluster.access()
-        query = [("command", word) for word in command]
+        words = forms.command_of(command, stdin)
+        access, pod = await self.cluster.access(), await self.pod_name(pod)
+        query = [("command", word) for word in words]
         query += [("stdout", "true"), ("stderr", "true"), ("container", container)]
         query += [("stdin", "true")] if stdin is not None else []
         stdin_bytes = None if stdin is None else stdin.encode()
@@ -250,17 +282,19 @@ class Namespace(Generic[C]):
             causes = result.status.get("details", {}).get("causes", ())
             codes = [int(each["message"]) for each in causes if each.get("reason") == "ExitCode"]
             message = stderr or str(result.status.get("message"))
-            raise CommandError(" ".join(command), codes[0] if codes else -1, stdout, message)
+            raise CommandError(" ".join(words), codes[0] if codes else -1, stdout, message)
         return stdout
 
-    async def kubectl(self, *arguments: str, stdin: str = "") -> str:
+    async def kubectl(self, *arguments: forms.Word, stdin: str = "") -> str:
         """Run kubectl in this namespace and return its standard output.
 
         Skips the test if kubectl is not installed. Raises CommandError on a non-zero exit code.
         """
-        return await self._run("kubectl", arguments, stdin, KUBECTL_S)
+        return await self._run(
+            "kubectl", forms.words("kubectl", arguments, stdin), stdin, KUBECTL_S
+        )
 
-    async def helm(self, *arguments: str | os.PathLike[str], stdin: str = "") -> str:
+    async def helm(self, *arguments: forms.Word, stdin: str = "") -> str:
         """Run helm in this namespace and return its standard output.
 
         What it installs outside the namespace, such as CRDs, is deleted after the test. Skips the
@@ -268,7 +302,7 @@ class Namespace(Generic[C]):
         """
         from . import helm
 
-        words = [os.fspath(each) for each in arguments]
+        words = forms.words("helm", arguments, stdin)
         if helm.CREATING.isdisjoint(words):
             return await self._run("helm", words, stdin, HELM_S)
         client = (await self.cluster.access()).client
@@ -313,8 +347,11 @@ class Namespace(Generic[C]):
         rootless cluster, it returns another port or the address of an endpoint; for a cluster in
         Docker, a local port that is forwarded. Raises AssertionError if no endpoint becomes ready.
         """
+        service = await self._name("services", service)
         spec = (await self.get("services", service))["spec"]
-        ports = [each for each in spec["ports"] if port in ("", each.get("name"), each["port"])]
+        ports = [
+            each for each in spec["ports"] if str(port) in ("", each.get("name"), str(each["port"]))
+        ]
         if not ports or spec.get("clusterIP", "None") == "None":
             requirement = f"port {port}" if port else "a cluster IP"
             raise ValueError(f"service {service} does not have {requirement}")
@@ -346,6 +383,7 @@ class Namespace(Generic[C]):
     async def kubeconfig_of(self, service_account: str) -> Path:
         """Return a kubeconfig for a ServiceAccount, which is created if it does not exist."""
         resource, client = await self._find("serviceaccounts")
+        service_account = await self._name("serviceaccounts", service_account)
         tree = {"metadata": {"name": service_account}}
         with suppress(errors.AlreadyExists):
             await client.create_raw(resource, tree, self.name)
@@ -372,13 +410,50 @@ class Namespace(Generic[C]):
         await asyncio.to_thread(self._listeners.close)
         await teardown.close(self, keep_objects=keep_objects)
 
+    async def pod_name(self, pod: str) -> str:
+        """Return the pod for `web`, `pod/web` or `deploy/web`; of several, the healthiest."""
+        resource, name, _ = await self._named("pods", pod)
+        if resource.kind == "Pod":
+            return name
+        selector = (await self.get(pod, "")).get("spec", {}).get("selector")
+        if not selector:
+            raise forms.invalid("pod", pod, 'must be a pod or select pods, as "deploy/web" does')
+        if not (pods := await self.list("pods", selector)):
+            raise LookupError(f"{pod} has no pods; pyb.settle() waits for their creation")
+        return str(max(pods, key=_health)["metadata"]["name"])
+
+    async def _name(self, plural: str, given: str) -> str:
+        """Return the name in `web` or `svc/web`, which must be of this resource."""
+        resource, name, _ = await self._named(plural, given)
+        if resource.plural != plural:
+            raise forms.invalid("name", given, f'must be like "{name}" or "{plural}/{name}"')
+        return name
+
+    async def _named(self, default: str, given: object) -> tuple[Resource, str, ObjectsClient]:
+        has_kind = isinstance(given, str) and "/" in given and "=" not in given
+        return await (self._object(given, "") if has_kind else self._object(default, given))
+
+    async def _object(self, kind: Any, name: Any) -> tuple[Resource, str, ObjectsClient]:
+        kind, name = forms.target(kind, name)
+        resource, client = await self._find(kind)
+        return resource, forms.name_of(resource, name), client
+
     async def _find(self, kind: Any) -> tuple[Resource, ObjectsClient]:
-        access = await self.cluster.access()
-        resource = await access.resource(kind) if isinstance(kind, str) else kind.resource
-        return resource, access.client
+        access, found = await self.cluster.access(), forms.kind_of(kind)
+        return await access.resource(found) if isinstance(found, str) else found, access.client
 
     def _namespace_for(self, resource: Resource, namespace: str = "") -> str:
         return (namespace or self.name) if resource.namespaced else ""
+
+
+def _health(pod: Json) -> tuple[bool, ...]:
+    is_ready, phase = waiting.predicate_for("Ready")(pod), pod["status"].get("phase")
+    return (
+        "deletionTimestamp" not in pod["metadata"],
+        is_ready,
+        phase == "Running",
+        phase != "Pending",
+    )
 
 
 def _view(kind: Any, tree: Json) -> Any:

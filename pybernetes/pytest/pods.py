@@ -16,6 +16,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.core.simulated.fake import rules_of
 
 from . import waiting
+from .forms import Selector, selector_of, with_usage
 from .namespace import WAIT_S, Namespace
 
 ATTEMPTS_MAX = 20
@@ -23,13 +24,14 @@ ATTEMPTS_MAX = 20
 _TARGET = ("selector", "name", "uid", "container", "restarts")
 
 
+@with_usage
 class AsyncPods:
     """The methods of `Pods` as coroutines: `await pyb.aio.pods.set(…)`."""
 
     def __init__(self, namespace: Namespace[Any]) -> None:
         self._namespace = namespace
 
-    async def set(self, selector: str = "", **fields: str | int) -> None:
+    async def set(self, selector: Selector = "", **fields: str | int) -> None:
         """Set fields of a rule, like `Pods.set`."""
         __tracebackhide__ = True
         await self._namespace.cluster.arun(_set(self._namespace, selector, fields))
@@ -45,13 +47,14 @@ class AsyncPods:
         await self._namespace.cluster.arun(_change(self._namespace, lambda _rules: []))
 
 
+@with_usage
 class Pods:
     """Controls a namespace's pods. Its methods raise ValueError unless the runtime is `"fake"`."""
 
     def __init__(self, namespace: Namespace[Any]) -> None:
         self._namespace = namespace
 
-    def set(self, selector: str = "", **fields: str | int) -> None:
+    def set(self, selector: Selector = "", **fields: str | int) -> None:
         """Set the behaviour of the present and future pods that match a label selector.
 
         `name`, `container` and `restarts` narrow the rule. The other fields are `starts`, `ready`,
@@ -75,7 +78,8 @@ class Pods:
         self._namespace.cluster.run(_change(self._namespace, lambda _rules: []))
 
 
-async def _set(namespace: Namespace[Any], selector: str, fields: Json) -> None:
+async def _set(namespace: Namespace[Any], selector: Selector, fields: Json) -> None:
+    selector = selector_of(selector)
     rule = {**({"selector": selector} if selector else {}), **fields}
     try:
         rules_of([rule])
@@ -94,6 +98,7 @@ async def _set(namespace: Namespace[Any], selector: str, fields: Json) -> None:
 async def _exit(namespace: Namespace[Any], name: str, code: int, container: str) -> None:
     client = (await namespace.cluster.access()).client
     await _require_fake(client)
+    name = await namespace.pod_name(name)
     pod = await client.get(Pod, name, namespace.name)
     named = [each for each in _statuses(pod) if each.name == container]
     candidates = named if container else pod.status.container_statuses

@@ -24,6 +24,7 @@ from .access import Access
 from .background import Background
 from .clock import AsyncClock, Clock
 from .faults import Faults, Requests
+from .forms import Selector, seconds, with_usage
 from .namespace import SETTLE_S, WAIT_S, Namespace
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 R = TypeVar("R")
+Until = str | Callable[[R], object]
 Method = Callable[Concatenate[Namespace["Cluster"], P], Coroutine[Any, Any, R]]
 
 
@@ -106,10 +108,10 @@ class Cluster:
             )
         return namespace.metadata.name, int(namespace.metadata.resource_version)
 
-    def settle(self, timeout_s: float = SETTLE_S) -> None:
+    def settle(self, timeout_s: float | str = SETTLE_S) -> None:
         """Wait until the cluster has no pending work, like `Pyb.settle`."""
         __tracebackhide__ = True
-        self.run(self.all_settled(timeout_s))
+        self.run(self.all_settled(seconds(timeout_s)))
 
     async def all_settled(self, timeout_s: float) -> None:
         """The coroutine behind `settle`; await it only through `run` or `arun`."""
@@ -302,6 +304,7 @@ class _Common:
         return Requests(self._operations)
 
 
+@with_usage
 class AsyncPyb(_Common):
     """The methods of `Pyb` as coroutines, which run on any asyncio loop without blocking it."""
 
@@ -320,35 +323,37 @@ class AsyncPyb(_Common):
     @overload
     async def get(self, kind: type[T], name: str) -> T: ...
     @overload
-    async def get(self, kind: str, name: str) -> Json: ...
-    async def get(self, kind: Any, name: str) -> Any:
+    async def get(self, kind: str, name: str = "") -> Json: ...
+    async def get(self, kind: Any, name: str = "") -> Any:
         """Return an object, like `Pyb.get`."""
         __tracebackhide__ = True
         return await self.cluster.arun(self._operations.get(kind, name))
 
     @overload
-    async def list(self, kind: type[T], selector: str = "") -> Sequence[T]: ...
+    async def list(self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
     @overload
-    async def list(self, kind: str, selector: str = "") -> Sequence[Json]: ...
-    async def list(self, kind: Any, selector: str = "") -> Any:
+    async def list(self, kind: str, selector: Selector = "") -> Sequence[Json]: ...
+    async def list(self, kind: Any, selector: Selector = "") -> Any:
         """Return the objects of a kind, like `Pyb.list`."""
         __tracebackhide__ = True
         return await self.cluster.arun(self._operations.list(kind, selector))
 
     @overload
     async def wait(
-        self,
-        kind: type[T],
-        name: str,
-        until: str | Callable[[T], object],
-        *,
-        timeout_s: float = ...,
+        self, kind: type[T], name: str, until: Until[T], *, timeout_s: float | str = ...
     ) -> T: ...
     @overload
     async def wait(
-        self, kind: str, name: str, until: str | Callable[[Json], object], *, timeout_s: float = ...
+        self,
+        kind: str,
+        name: Until[Json] = "",
+        until: Until[Json] = "",
+        *,
+        timeout_s: float | str = ...,
     ) -> Json: ...
-    async def wait(self, kind: Any, name: str, until: Any, *, timeout_s: float = WAIT_S) -> Any:
+    async def wait(
+        self, kind: Any, name: Any = "", until: Any = "", *, timeout_s: float | str = WAIT_S
+    ) -> Any:
         """Wait until an object meets a condition and return it, like `Pyb.wait`."""
         __tracebackhide__ = True
         return await self.cluster.arun(self._operations.wait(kind, name, until, timeout_s))
@@ -372,6 +377,7 @@ class AsyncPyb(_Common):
     kubeconfig_of = _awaited(Namespace.kubeconfig_of)
 
 
+@with_usage
 class Pyb(_Common):
     """One namespace of a cluster, with the operations that a test needs.
 
@@ -398,43 +404,47 @@ class Pyb(_Common):
     @overload
     def get(self, kind: type[T], name: str) -> T: ...
     @overload
-    def get(self, kind: str, name: str) -> Json: ...
-    def get(self, kind: Any, name: str) -> Any:
+    def get(self, kind: str, name: str = "") -> Json: ...
+    def get(self, kind: Any, name: str = "") -> Any:
         """Return an object. Raises NotFound.
 
         If `kind` is a Struct of `pybernetes.api`, the result has that type. If it is a name that
-        kubectl accepts (`"deployment"`, `"deploy"`), the result is a plain dict.
+        kubectl accepts (`"deployment"`, `"deploy"`), the result is a plain dict. Here and in
+        the other methods, `"deploy/web"` can replace `kind` and `name`.
         """
         __tracebackhide__ = True
         return self.cluster.run(self._operations.get(kind, name))
 
     @overload
-    def list(self, kind: type[T], selector: str = "") -> Sequence[T]: ...
+    def list(self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
     @overload
-    def list(self, kind: str, selector: str = "") -> Sequence[Json]: ...
-    def list(self, kind: Any, selector: str = "") -> Any:
-        """Return all objects of a kind, or those whose labels match a selector."""
+    def list(self, kind: str, selector: Selector = "") -> Sequence[Json]: ...
+    def list(self, kind: Any, selector: Selector = "") -> Any:
+        """Return the objects of a kind, `"pods,svc"` or `"all"` whose labels match a selector."""
         __tracebackhide__ = True
         return self.cluster.run(self._operations.list(kind, selector))
 
     @overload
     def wait(
-        self,
-        kind: type[T],
-        name: str,
-        until: str | Callable[[T], object],
-        *,
-        timeout_s: float = ...,
+        self, kind: type[T], name: str, until: Until[T], *, timeout_s: float | str = ...
     ) -> T: ...
     @overload
     def wait(
-        self, kind: str, name: str, until: str | Callable[[Json], object], *, timeout_s: float = ...
+        self,
+        kind: str,
+        name: Until[Json] = "",
+        until: Until[Json] = "",
+        *,
+        timeout_s: float | str = ...,
     ) -> Json: ...
-    def wait(self, kind: Any, name: str, until: Any, *, timeout_s: float = WAIT_S) -> Any:
+    def wait(
+        self, kind: Any, name: Any = "", until: Any = "", *, timeout_s: float | str = WAIT_S
+    ) -> Any:
         """Wait until an object meets a condition, and return it.
 
-        `until` is a condition (`"Available"`, `"Ready=False"`), `"create"`, `"delete"`, or a
-        predicate on the object, which counts as false while a field that it reads is missing.
+        `until` is a condition (`"Available"`, `"Ready=False"`), `"create"`, `"delete"`,
+        `"jsonpath={.status.phase}=Running"`, or a predicate on the object, which counts as false
+        while a field that it reads is missing.
         Raises AssertionError with the last state seen and the events.
         """
         __tracebackhide__ = True

@@ -138,7 +138,7 @@ def test_fixtures_work_rootless(pytester: pytest.Pytester) -> None:
     run.stdout.fnmatch_lines(
         [
             "*AssertionError: Deployment web in namespace test-what-never-comes-*:"
-            " not Available after 2 s",
+            " not Available after 2 s: Available is False",
             "*  - type: Available",
             "*  Warning Failed Pod/web-*: Error: failed to start container: *no-such-program*",
             "Objects, events and logs: left/*",
