@@ -15,7 +15,7 @@ from .. import accounts, applying
 from ..core.kuttl import TIMEOUT_S, Check, Command, Reference, violation
 from ..core.report import Step
 from ..explore.scenario import AssertedStep, ExploreError, Target
-from ..process import Process, Reaper
+from ..process import Process
 from ..writes import CRD, WEBHOOK_IS_DOWN, blaming, send
 from .code import code_of
 from .reader import Case, CaseStep, Document
@@ -168,7 +168,7 @@ class _Run:
 
         process = None
         try:
-            process = Process(command.arguments(self._env), self._env, self._cwd, keep, Reaper())
+            process = Process(command.arguments(self._env), self._env, self._cwd, keep)
             await process.started()
             await wait(partial(process.ended, None))
             failure = f"exited with {process.exit_code}" if process.exit_code else ""
