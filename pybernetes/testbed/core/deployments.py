@@ -69,7 +69,7 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
         if tree["kind"] == CRD:
             spec = {key: value for key, value in tree["spec"].items() if key != "conversion"}
             objects.append(tree | {"spec": spec})
-            webhooks += [] if foreign else [tree]
+            webhooks += [] if foreign or len(spec.get("versions") or ()) == 1 else [tree]
         elif kept := [each for each in tree["webhooks"] if each.get("clientConfig") not in foreign]:
             webhooks.append(tree | {"webhooks": kept})
     if webhooks and _may_inject_a_ca(trees):

@@ -138,3 +138,8 @@ def test_the_command_replaces_the_program(container: str, command: str, expected
     original = Container(command=tuple(container.split()))
     found = containers.inputs(Pod(), original, References(), {}, {}, ())
     assert containers.command_with(command.split(), found.arguments) == expected.split()
+
+
+def test_a_crd_with_one_version_needs_no_conversion() -> None:
+    deploy = deployed(MANIFESTS.partition("    - {name: v2")[0])
+    assert [each["kind"] for each in deploy.webhooks] == ["ValidatingWebhookConfiguration"]
