@@ -107,7 +107,6 @@ def _explore(arguments: argparse.Namespace) -> int:
     import traceback
 
     from pybernetes.testbed import junit
-    from pybernetes.testbed.core.report import Outcome
     from pybernetes.testbed.explore.scenario import ExploreError
 
     name, file = arguments.scenario, arguments.junit
@@ -119,10 +118,7 @@ def _explore(arguments: argparse.Namespace) -> int:
         print(report.text)
         if file:
             file.write_bytes(junit.of_report(name, report))
-        if report.findings:
-            return 1
-        has_errors = any(each.outcome is Outcome.ERROR for each in report.results)
-        return 3 if has_errors or (arguments.fail_incomplete and not report.is_complete) else 0
+        return exit_code(report, must_complete=arguments.fail_incomplete)
     except (ValueError, ExploreError, ClusterError) as error:
         message = str(error)
     except Exception as error:  # Python would exit with 1, which means findings
@@ -135,6 +131,16 @@ def _explore(arguments: argparse.Namespace) -> int:
         with suppress(OSError):  # reported above
             file.write_bytes(junit.of_error(name, message))
     return 2
+
+
+def exit_code(report: "Report", *, must_complete: bool) -> int:
+    """Return 1 for findings, else 3 if plans lack a result that they must have, else 0."""
+    from pybernetes.testbed.core.report import Outcome
+
+    if report.findings:
+        return 1
+    has_errors = any(each.outcome is Outcome.ERROR for each in report.results)
+    return 3 if has_errors or (must_complete and not report.is_complete) else 0
 
 
 def _report(arguments: argparse.Namespace) -> "Report":
@@ -156,7 +162,7 @@ def _report(arguments: argparse.Namespace) -> "Report":
     from pybernetes.testbed.explore.scenario import Options
 
     command = _command(arguments.words, arguments.operator)
-    scenario = directory.scenario_of(Path(arguments.scenario))
+    scenario = directory.scenario_of(Path(arguments.scenario), is_deployed="deploy" in arguments)
     settings = {name: value for name in RELEASE if (value := getattr(arguments, name))}
     settings |= {} if arguments.nodes == 1 else {"nodes": arguments.nodes}
     validate(origin := replace(EMPTY, node_cpu=NODE_CPU, node_memory=NODE_MEMORY, **settings))

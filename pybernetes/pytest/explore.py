@@ -60,8 +60,6 @@ async def explore(
     AssertionError with the report if there are findings, or if the time limit leaves plans untried;
     with `check=False` the report is only returned. docs/explore.md describes the options.
     """
-    from pybernetes.testbed.explore import engine  # slow to import
-
     options = Options(
         namespace=self.name,
         service_account=service_account,
@@ -84,26 +82,32 @@ async def explore(
         plans=plans,
         shard=shard,
     )
-    if any(each.operator.is_running for each in self.cluster.operators):
-        raise ValueError("explore: starts the operator itself; stop that of pyb.operator first")
-    snapshot = await self.cluster.snapshot_in(self.name, verb="explore")
-    try:
-        report = await engine.explore(
-            _scenario(self.cluster, scenario),
-            command,
-            options,
-            snapshot,
-            replay=lambda plan: f"pyb.explore(..., plans={literal([plan], self.name)})",
-        )
-    except ExploreError as error:
-        if isinstance(error.__cause__, pytest.skip.Exception):
-            raise error.__cause__ from None
-        raise AssertionError(str(error)) from None
+    report = await _report(self, scenario, command, options)
     if check and (report.findings or not report.is_complete):
         raise AssertionError(report.text)
     if check and (report.notes or any(e.outcome is not Outcome.PASSED for e in report.results)):
         warnings.warn(pytest.PytestWarning(report.text), stacklevel=1)
     return report
+
+
+async def _report(
+    test: Namespace[Any], function: Function, command: Command, options: Options
+) -> Report:
+    from pybernetes.testbed.explore import engine  # slow to import
+
+    def replay(plan: str) -> str:
+        return f"pyb.explore(..., plans={literal([plan], test.name)})"
+
+    if any(each.operator.is_running for each in test.cluster.operators):
+        raise ValueError("explore: starts the operator itself; stop that of pyb.operator first")
+    snapshot = await test.cluster.snapshot_in(test.name, verb="explore")
+    scenario = _scenario(test.cluster, function)
+    try:
+        return await engine.explore(scenario, command, options, snapshot, replay=replay)
+    except ExploreError as error:
+        if isinstance(error.__cause__, pytest.skip.Exception):
+            raise error.__cause__ from None
+        raise AssertionError(str(error)) from None
 
 
 def _scenario(cluster: Any, function: Function) -> Scenario:

@@ -138,7 +138,7 @@ async def operator(
         )
     elif deployment:
         raise ValueError("deployment: needs deploy")
-    elif not webhook_service:  # it needs no certificates, and may share files with the test
+    else:  # it may share files with the test
         env = {"TMPDIR": tempfile.gettempdir(), **(env or {})}
     directory = None if cwd is None else Path(cwd)
     settings = Settings(

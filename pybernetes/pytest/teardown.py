@@ -11,7 +11,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.testbed.operator import Operator, first_of, release_leadership
+from pybernetes.testbed.operator import Operator, first_of
 from pybernetes.testbed.webhooks import ADMISSION, CRDS
 
 from . import waiting
@@ -126,7 +126,7 @@ class _Teardown:
                 await each.operator.webhooks.suspend()
         if self.operators and len(self.operators) == len(self._cluster.operators):
             connection = (await self._cluster.access()).connection
-            await release_leadership(connection, self.operators[0].operator.proxy.log)
+            await self.operators[0].operator.release_leadership(connection)
 
     async def _webhooks_of_this_test(self, started: Started) -> list[Name]:
         """Return the admission configurations for an operator that are newer than the namespace."""

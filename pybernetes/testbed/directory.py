@@ -11,10 +11,11 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from . import applying, manifests
+from .core.client_configs import CRD
 from .core.report import Step
 from .explore.scenario import Scenario, Target
 from .kuttl import layout
-from .writes import CRD, blaming, send
+from .writes import blaming, send
 
 SETUP = "setup"
 CHAINSAW = "chainsaw.kyverno.io/"

@@ -9,12 +9,13 @@ port, and a new TCP socket of that network for each byte that it sends.
 Like the reaper, it imports little, and nothing of Pybernetes.
 """
 
-import _socket
-import _thread
 import ctypes
 import os
+import socket
 import struct
 import sys
+import threading
+from contextlib import suppress
 
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x00020000, 0x10000000, 0x40000000
 MS_BIND, MS_REC, MS_UNBINDABLE, MS_SLAVE = 1 << 12, 1 << 14, 1 << 17, 1 << 19
@@ -66,10 +67,8 @@ def _lay_over(files: str, view: str, directory: str) -> None:
         _mount("tmpfs", view + directory, 0, b"tmpfs")
         names = os.listdir(directory) if os.access(directory, os.R_OK) else ()
         for path in ({directory + name for name in names} | ours) - new:
-            try:  # noqa: SIM105 (contextlib is slow to import)
+            with suppress(FileNotFoundError, PermissionError):  # just deleted, or out of reach
                 _bind(path, view + path)
-            except (FileNotFoundError, PermissionError):
-                pass  # just deleted, or out of this user's reach anyway
         for path in new:
             _bind(files + path, view + path)
     for path in replaced:
@@ -90,39 +89,35 @@ def _enter_view(directory: str) -> None:
         os.chdir(cwd)
 
 
-def _send(channel: _socket.socket, sock: _socket.socket) -> None:
-    rights = (_socket.SOL_SOCKET, _socket.SCM_RIGHTS, struct.pack("i", sock.fileno()))
-    channel.sendmsg([b"."], [rights])
+def _send(channel: socket.socket, sock: socket.socket) -> None:
+    socket.send_fds(channel, [b"."], [sock.fileno()])
     sock.close()
 
 
-def _hand_out_sockets(channel: _socket.socket) -> None:
-    try:
+def _hand_out_sockets(channel: socket.socket) -> None:
+    with suppress(ConnectionError):  # the parent has ended
         while channel.recv(1):
-            _send(channel, _socket.socket())
-    except ConnectionError:
-        pass  # the parent has ended
+            _send(channel, socket.socket())
 
 
 def _isolate(directory: str, descriptor: str, ports: str) -> None:
-    channel = _socket.socket(fileno=int(descriptor))
+    channel = socket.socket(fileno=int(descriptor))
     os.set_inheritable(channel.fileno(), False)
     _unshare(CLONE_NEWNS | (CLONE_NEWNET if ports else 0))
     _enter_view(directory)
     if ports:
-        any_socket, up = _socket.socket(), struct.pack("16sH22x", b"lo", IFF_UP)
+        any_socket, up = socket.socket(), struct.pack("16sH22x", b"lo", IFF_UP)
         _check(_libc.ioctl(any_socket.fileno(), SIOCSIFFLAGS, up), "set lo up")
-        if os.access(
-            FIRST_PORT, os.W_OK, effective_ids=True
-        ):  # as container runtimes do; it is this network's own
+        # As container runtimes do; the setting is this network's own.
+        if os.access(FIRST_PORT, os.W_OK, effective_ids=True):
             with open(FIRST_PORT, "wb") as file:
                 file.write(b"0")
         for port in ports.split(","):
-            listener = _socket.socket()
+            listener = socket.socket()
             listener.bind((b"127.0.0.1", int(port)))
             listener.listen()
             _send(channel, listener)
-        _thread.start_new_thread(_hand_out_sockets, (channel,))
+        threading.Thread(target=_hand_out_sockets, args=(channel,), daemon=True).start()
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ import os
 import re
 import shlex
 import signal
+import socket
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
@@ -27,8 +28,9 @@ from typing import TYPE_CHECKING, Any, Self
 from pybernetes.client.connection import Connection
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.machinery import errors
+from pybernetes.machinery.resource import Json
 
-from .core.requests import Request, RequestLog
+from .core.requests import Request
 from .process import ON_THE_HOST, Process
 
 if TYPE_CHECKING:
@@ -138,13 +140,7 @@ class Operator:
         """The last megabyte of standard output and standard error, of all its runs, as text."""
         return TERMINAL_ESCAPE.sub("", self._output.decode(errors="replace"))
 
-    async def start(
-        self,
-        timeout_s: float = CONNECT_S,
-        *,
-        admin: Connection | None = None,
-        webhook_port: int = 0,
-    ) -> None:
+    async def start(self, timeout_s: float = CONNECT_S, *, admin: Connection | None = None) -> None:
         """Start a process, and wait for its first request and its ports. Raises OperatorError.
 
         With `admin`, the leadership of earlier processes is released first.
@@ -155,8 +151,8 @@ class Operator:
             await self.kill()
             self._append(f"--- restarted after it {self._ending()} ---\n".encode())
         if admin is not None:
-            await release_leadership(admin, self.proxy.log)
-        ports = [webhook_port] if webhook_port else list(self._ports)
+            await self.release_leadership(admin)
+        ports = list(self._ports)
         self._started_at, self._is_starting = time.monotonic(), True
         try:
             with self._sandbox.reaper() if self._sandbox else nullcontext(ON_THE_HOST) as reaper:
@@ -188,6 +184,24 @@ class Operator:
                 del ports[0]
             else:
                 await asyncio.sleep(SAMPLE_S)  # there is no event
+
+    async def release_leadership(self, admin: Connection) -> None:
+        """Free the leader election Leases and kopf peerings that it has written.
+
+        A new process would otherwise wait until the claim of its dead predecessor has expired.
+        """
+        log, env = self.proxy.log, self._env
+        names = (socket.gethostname(), env.get("HOSTNAME", ""), env.get("POD_NAME", ""))
+        for claim in [each for each in log.claims.values() if each.is_heartbeat]:
+            with suppress(errors.NotFound, LookupError):
+                resource = await admin.resources.resolve(f"{claim.resource}.{claim.group}")
+                patch: Json = {"status": None}
+                if resource.plural == "leases":
+                    lease = await admin.client.get_raw(resource, claim.name, claim.namespace)
+                    if not log.is_leader_election(lease, names):
+                        continue
+                    patch = {"spec": {"holderIdentity": None}}
+                await admin.client.patch_raw(resource, claim.name, patch, claim.namespace)
 
     def _kill(self) -> None:
         self._is_wanted = False
@@ -365,16 +379,3 @@ def _has_worked(operator: Operator, total_before: int) -> bool:
     log = operator.proxy.log
     latest = islice(reversed(log.requests), max(0, log.total - total_before))
     return not all(each.is_heartbeat for each in latest)
-
-
-async def release_leadership(admin: Connection, log: RequestLog) -> None:
-    """Free the Leases and kopf peerings that an operator has written.
-
-    A new process would otherwise wait until the claim of its dead predecessor has expired.
-    """
-    for claim in [each for each in log.claims.values() if each.is_heartbeat]:
-        with suppress(errors.NotFound, LookupError):
-            resource = await admin.resources.resolve(f"{claim.resource}.{claim.group}")
-            is_lease = resource.plural == "leases"
-            patch = {"spec": {"holderIdentity": None}} if is_lease else {"status": None}
-            await admin.client.patch_raw(resource, claim.name, patch, claim.namespace)

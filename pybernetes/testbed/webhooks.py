@@ -5,7 +5,7 @@ import copy
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -121,14 +121,3 @@ def _settings(resource: Resource, obj: Json) -> Any:
 def _point(config: Json, port: int) -> None:
     config["url"] = f"https://{LOOPBACK}:{port}{config.pop('service').get('path') or ''}"
     config["caBundle"] = base64.b64encode(certificate()["ca.crt"]).decode()
-
-
-class Webhooks:
-    """A `Redirection` with its certificate, for a caller that does not use `launch`."""
-
-    def __init__(self, client: ObjectsClient, service: str, directory: Path, port: int) -> None:
-        directory.mkdir()
-        for name, content in certificate().items():
-            (directory / name).write_bytes(content)
-        self.variables = {"WEBHOOK_PORT": str(port), "WEBHOOK_CERT_DIR": str(directory)}
-        self.redirect = partial(Redirection(client).redirect, service, port)

@@ -5,12 +5,9 @@ from contextlib import contextmanager
 from typing import TypeVar
 
 from pybernetes.client.resources import UnknownResource
-from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.errors import ApiError, Timeout
 
-from .explore.scenario import ExploreError, Target
-
-CRD = "CustomResourceDefinition"
-WEBHOOK_IS_DOWN = "failed calling webhook"
+from .explore.scenario import WEBHOOK_IS_DOWN, ExploreError, Target
 
 T = TypeVar("T")
 
@@ -20,7 +17,7 @@ async def send(write: Callable[[], Awaitable[T]], target: Target) -> T:
     try:
         return await write()
     except ApiError as error:
-        if WEBHOOK_IS_DOWN not in error.message:
+        if not WEBHOOK_IS_DOWN.search(error.message):
             raise
     await target.settle()
     return await write()
@@ -36,6 +33,8 @@ def blaming(file: object, kind: str, api_version: str) -> Iterator[None]:
             f"{file}: no kind {kind} in {api_version}; install CRDs with --deploy, or put them in"
             " the scenario's subdirectory setup"
         ) from None
+    except Timeout:
+        raise  # the machine is slow, so the run is repeated
     except ApiError as error:
         raise ExploreError(f"{file}: {error.message}") from None
     except ValueError as error:

@@ -70,7 +70,7 @@ def serve_webhooks(port: int, directory: Path) -> None:
     context.load_cert_chain(directory / "tls.crt", directory / "tls.key")
     server = ThreadingHTTPServer(("127.0.0.1", port), Webhooks)
     server.socket = context.wrap_socket(server.socket, server_side=True)
-    server.serve_forever()
+    threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
 def lead(api: Api) -> None:
@@ -109,8 +109,7 @@ def reconcile(api: Api, group: str, widget: Any, finalized: Path) -> None:
 def main(group: str, finalized: str) -> None:
     print("starting in", Path.cwd().name, os.environ.get("GREETING"))
     if port := os.environ.get("WEBHOOK_PORT"):
-        arguments = (int(port), Path(os.environ["WEBHOOK_CERT_DIR"]))
-        threading.Thread(target=serve_webhooks, args=arguments, daemon=True).start()
+        serve_webhooks(int(port), Path(os.environ["WEBHOOK_CERT_DIR"]))
     api = Api()
     if "LEAD" in os.environ:
         lead(api)

@@ -17,6 +17,7 @@ FILE_BYTES_MAX = 500_000
 SERVICES = ("store", "apiserver", "scheduler", "controller", "nodeagent", "proxy")
 GENERATED = ("pybernetes/rpc/", "pybernetes/api/", "pybernetes/schema/protos/")
 CATCH_ALL_ALLOWED = {
+    "pybernetes/cli/explore.py": "the command's outermost frame: exit code 1 means findings",
     "pybernetes/cluster/forks.py": "the outermost frame of a forked process",
     "pybernetes/cluster/in_process.py": "a service's outermost frame, as a task",
     "pybernetes/component/grpcio_server.py": "the RPC boundary",

@@ -8,7 +8,7 @@ from .reference import Difference, Race, Reference, prominence
 from .report import Finding, Step
 from .reproduction import Start, reproduction
 from .requests import Request
-from .states import MASK
+from .states import MASKED
 
 DIFFERENCES_SHOWN = 5
 REQUESTS_SHOWN = 3
@@ -16,7 +16,6 @@ REQUESTS_SHOWN = 3
 LINE_LENGTH_MAX = 160
 
 _OF_OBJECTS = ("missing", "extra", "field", "recreated")
-_MASKED = f'"{MASK}"'
 _FAULTS = {
     "kill_after": "the operator is killed before it gets the response",
     "fail": "injected",
@@ -40,10 +39,10 @@ def is_same_cause(one: Attempt, other: Attempt) -> bool:
 
     They do if the same is wrong after the same step, or if similar faults do similar damage.
     """
-    first, second = ({each.symptom for each in attempt.differences} for attempt in (one, other))
-    if not (first <= second or second <= first):
-        return False
+    first, second = one.symptoms, other.symptoms
     a, b = one.plan, other.plan
+    if not (first <= second or second <= first) or a.is_terminating != b.is_terminating:
+        return False
     if a.kind == b.kind and (
         _target(a) == _target(b) or (a.first, one.step) == (b.first, other.step)
     ):
@@ -75,7 +74,7 @@ def title(cause: Plan | str, difference: Difference) -> str:
 def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
     """Return one finding for each step after which undisturbed runs begin to disagree."""
     found = []
-    races = [each for each in races if {v for values in each.values for v in values} != {_MASKED}]
+    races = [each for each in races if {v for values in each.values for v in values} != {MASKED}]
     for step, group in groupby(sorted(races, key=lambda each: each.step), lambda each: each.step):
         ordered = sorted(group, key=prominence)
         timeline = (
@@ -117,9 +116,11 @@ def _timeline(attempt: Attempt) -> Iterator[str]:
             yield _heading(number, activity.step)
         if number < attempt.plan.first:
             continue
+        deletions = [e for e in activity.requests if e.verb == "delete" and e.changed]
+        del deletions[:-REQUESTS_SHOWN]
         entries = [(time, text, True) for time, text in activity.notes]
         entries += [
-            (each.time, _described(each), each.fault in _FAULTS)
+            (each.time, _described(each), each.fault in _FAULTS or each in deletions)
             for each in activity.requests
             if is_compared_write(each) or each.fault in _FAULTS
         ]

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import field, replace
+from dataclasses import replace
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from zlib import crc32
@@ -83,7 +83,7 @@ class Plan:
     number: int = 1
     """Counts the same requests of a step. Unlike the fault's occurrence, it skips conflicts and
     no-ops, so that a plan has the same name in every exploration."""
-    is_terminating: bool = field(default=False, kw_only=True)
+    is_terminating: bool = False
     """Whether a stale view is from the middle of a deletion in step `first`."""
 
     def __str__(self) -> str:
@@ -121,6 +121,8 @@ class Attempt:
     """Whether the operator was killed by the fault or exited, and was started again."""
     has_churned: bool = False
     """Whether it kept writing for as long as its watch was held back."""
+    has_webhooks: bool = False
+    """Whether a downtime only held back its watch events until the restart."""
     waited_s: float = 0.0
     blocked_s: float = 0.0
     """The duration of a step that waited for the operator to start again."""
@@ -130,6 +132,11 @@ class Attempt:
     def step(self) -> int:
         """The step at which it ended."""
         return len(self.activities) - 1
+
+    @property
+    def symptoms(self) -> set[object]:
+        """Those of its differences."""
+        return {each.symptom for each in self.differences}
 
 
 def is_compared_write(request: Request) -> bool:
@@ -216,7 +223,7 @@ def _places(
 ) -> dict[tuple[str, Fault, int], int]:
     """Return the occurrence of the request for each kind of plan, selector and `Plan.number`."""
     numbers: Counter[Fault] = Counter()
-    found = {}
+    found: dict[tuple[str, Fault, int], int] = {}
     for index, request in enumerate(requests):
         if kinds := _kinds_for(request):
             name = f"{request.generate_name}*" if request.generate_name else request.name

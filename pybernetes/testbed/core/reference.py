@@ -16,6 +16,7 @@ from pybernetes.machinery.resource import Json
 
 from .states import (
     MASK,
+    MASKED,
     Fields,
     Ignores,
     Key,
@@ -214,6 +215,8 @@ class Reference:
             expected, values = references[0].fields.get(path, ()), group.fields.get(path, ())
             if values == expected or (key, path) in self.races:
                 continue
+            if not expected and path[0] == "status" and set(values) == {MASKED}:
+                continue  # such as the time of the last error
             lacking, surplus = Counter(expected), Counter(values) - Counter(expected)
             if (key, path) in self._random or (len(references) == 1 and (key, ()) in self.races):
                 for each in references[1:] or [_Group()]:  # keep what all have in common

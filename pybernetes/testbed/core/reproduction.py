@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 from pybernetes.machinery.dataclass import dataclass
 
-from .plans import Attempt
+from .faults import Fault
+from .plans import Activity, Attempt
 from .reference import Difference
 from .states import MASK, Key, Path
 
@@ -27,15 +28,16 @@ class Start:
 def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list[str]:
     """Return the body of the test."""
     lines = [*start.code]
+    if any("pods" in each.changed for each in attempt.activities):
+        lines.insert(0, '# pods need @pytest.mark.pybernetes(runtime="fake"), or their images')
     objects = _objects(difference.key, start.namespace)
     uids = f'{{each["metadata"]["uid"] for each in {objects}}}'
     plan, is_recreated = attempt.plan, difference.type == "recreated"
     for number, activity in enumerate(attempt.activities):
         step = activity.step.code.splitlines() if number else [f"operator = {start.operator}"]
         if number == plan.first:
-            fault = (
-                f"fault = {plan.fault.line(start.namespace)}" if plan.fault else "operator.kill()"
-            )
+            cause = plan.fault or (Fault("delay_watch") if attempt.has_webhooks else None)
+            fault = f"fault = {cause.line(start.namespace)}" if cause else "operator.kill()"
             if plan.fault and plan.is_terminating:
                 hold = f"held = pyb.faults.delay_watch({json.dumps(plan.fault.resource)})"
                 step = [hold, *step, SETTLE, fault, "held.discard()"]
@@ -45,7 +47,7 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
         if number == plan.last:
             lines += _last_step(attempt, step, after, start.namespace)
         else:
-            lines += [*step, SETTLE, *after]
+            lines += [*step, SETTLE, *_until_ready(activity), *after]
     if is_recreated:
         lines.append(f"assert {uids} == uids")
     else:
@@ -54,18 +56,33 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
     return [*(f"import {each.partition('.')[0]}" for each in used), *lines]
 
 
+def _until_ready(activity: Activity) -> list[str]:
+    """Return the lines that wait for the probe delays, which only an exploration skips."""
+    pods = (each.new for each in activity.changes if each.key.resource == "pods" and each.new)
+    delays = [
+        container.get(probe, {}).get("initialDelaySeconds", 0)
+        for pod in pods
+        for container in pod["spec"]["containers"]
+        for probe in ("startupProbe", "readinessProbe")
+    ]
+    return [f"time.sleep({max(delays)})  # initialDelaySeconds", SETTLE] if any(delays) else []
+
+
 def _last_step(
     attempt: Attempt, step: list[str], after: list[str], namespace: str
 ) -> Iterator[str]:
     """Yield the step at which a plan ends; `after` belongs where that step matched."""
     kind, restart = attempt.plan.kind, ["operator.restart()"]
+    is_deaf = kind == "downtime" and attempt.has_webhooks
+    restart = ["operator.kill()", "fault.discard()"] * is_deaf + restart
     held = "time.sleep(1)" if attempt.has_churned else SETTLE
     if attempt.blocked_s:
-        action = "fault.remove" if kind == "late-watch" else "operator.restart"
+        action = "fault.remove" if kind == "late-watch" or is_deaf else "operator.restart"
         yield f"threading.Timer({math.ceil(attempt.blocked_s)}, {action}).start()"
     yield from step
     if kind == "stale-view":
-        yield from (SETTLE, *after, *restart, held, "fault.remove()", SETTLE)
+        yield from (SETTLE, *_until_ready(attempt.activities[attempt.plan.last]))
+        yield from (*after, *restart, held, "fault.remove()", SETTLE)
         return
     if not attempt.blocked_s:
         if kind == "late-watch":

@@ -23,6 +23,8 @@ Fields = dict[Path, tuple[str, ...]]
 
 MASK = "…"
 """Replaces the part of a value that differs by nature."""
+MASKED = f'"{MASK}"'
+"""A value that is nothing but a time, a UID or an address."""
 
 VOLATILE_RESOURCES = frozenset((*HEARTBEATS, "events", "ipaddresses", "controllerrevisions"))
 """Resources that record history or liveness, or an allocation."""
@@ -51,26 +53,29 @@ _BUILT_IN_IGNORES = (
     *(f"{each}:status" for each in ("pods", "nodes", "jobs.batch", "cronjobs.batch")),
     "horizontalpodautoscalers.autoscaling:status",
     "nodes:metadata.annotations.pybernetes.io/*",
+    "nodes:spec.taints*.timeAdded",
     "pods:spec.nodeName",
     "persistentvolumeclaims:metadata.annotations.volume.kubernetes.io/selected-node",
     "persistentvolumes:spec.nodeAffinity",
+    "*webhookconfigurations:webhooks*.clientConfig",  # redirected in each run
+    "customresourcedefinitions:spec.conversion.webhook.clientConfig",
     "*:spec.claimRef.resourceVersion",
     "services:spec.*odePort",
 )
 
-_TIME = r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"
-_TIMESTAMP = re.compile(_TIME)
-_MARKERS = frozenset(("deletionTimestamp", "annotations", "data"))
-"""Where the presence of a time has a meaning, as in the annotation that restarts pods."""
 _NATURAL = re.compile(
     r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"  # a UID
-    rf"|{_TIME}"
+    r"|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"
     r"|(?<![\d:])\d\d:\d\d:\d\d(?:\.\d+)?(?![\d:])"
     r"|(?<!\d)20\d\d[01]\d[0-3]\d[-_Tt]?\d{4}(?:\d\d)?(?!\d)"  # a time as part of a name
     r"|(?<![\d.])1[6-9]\d{8}(?:\d{3}){0,3}(?:\.\d+)?(?!\d)"  # Unix time, in s to ns
     r"|(?<![\d.])127\.(?!0\.0\.)\d+\.\d+\.\d+"  # the address of a pod or a Service
     r"|(?<=kube-api-access-)[a-z0-9]{5}"
 )
+_ABNORMAL = re.compile(
+    "Degraded|Error|Fail|Stalled|Progress|Pending|Reconciling|Updating|Upgrading"
+)
+"""Conditions for which False means the same as absent: it only shows that they were once True."""
 _WORD = re.compile(r"[A-Za-z0-9]+")
 _IGNORE = re.compile(r"([\w.*-]+)(?:/([^:\s]+))?(?::(\S+))?")
 _ITEM_KEYS = ("name", "type")
@@ -219,12 +224,19 @@ def _secret(encoded: str, mask: Callable[[str], str]) -> str:
     return encoded if mask(text) == text else text
 
 
+def _is_cleared(condition: Any) -> bool:
+    is_false = isinstance(condition, dict) and condition.get("status") == "False"
+    return is_false and bool(_ABNORMAL.search(str(condition.get("type"))))
+
+
 def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple[Path, str]]:
     if isinstance(tree, dict):
         for name, value in tree.items():
             yield from _leaves(value, (*path, mask(name)), mask)
     elif isinstance(tree, list):
         for item in tree:
+            if path[-1:] == ("conditions",) and mask is not str and _is_cleared(item):
+                continue
             names = [
                 (name, mask(item[name]))
                 for name in _ITEM_KEYS
@@ -232,8 +244,6 @@ def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple
             ]
             yield from _leaves(item, (*path, names[0] if names else ()), mask)
     elif isinstance(tree, str):
-        if mask is not str and _TIMESTAMP.fullmatch(tree) and _MARKERS.isdisjoint(path):
-            return
         for line in [f"{each}\n" for each in tree.splitlines()] if "\n" in tree else [tree]:
             yield path, json.dumps(mask(line), ensure_ascii=False)
     elif tree is not None:

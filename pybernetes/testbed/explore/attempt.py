@@ -11,6 +11,7 @@ from ..core.states import State
 from ..operator import first_of
 from .references import Baseline
 from .run import MATCH_QUIET_S, Run, Setting, Stuck, running
+from .scenario import WEBHOOK_IS_DOWN
 from .tasks import Slots, in_background, slowdown
 
 REPEATS = ("repeats",)
@@ -53,6 +54,8 @@ class _Driver:
         self._step, self._previous = 0, -1
         """The current step, and the last one that was compared."""
         self._fault: SetFault | None = None
+        self._deafness: SetFault | None = None
+        """Holds back all watch events, in place of the kill that begins a downtime."""
         self._revision = 0
         """That of a stale view."""
         self._is_down = self._has_fired = self._has_churned = False
@@ -92,7 +95,9 @@ class _Driver:
                 self._step += 1
         except Stuck as stuck:
             differences = [stuck.difference]
-            if stuck.difference.type == "scenario" and self._is_holding:
+            was_down = run.restarts or not run.operator.is_running
+            needs_operator = self._is_holding or (was_down and WEBHOOK_IS_DOWN.search(str(stuck)))
+            if stuck.difference.type == "scenario" and needs_operator:
                 self._fault = None  # the plan does not apply
         return Attempt(
             self._plan,
@@ -102,6 +107,7 @@ class _Driver:
             tuple(differences),
             has_fired=self._is_fired,
             has_restarted=run.restarts > 0,
+            has_webhooks=run.operator.webhooks is not None,
             has_churned=self._has_churned,
             waited_s=self._waited_s,
             blocked_s=self._blocked_s,
@@ -123,7 +129,11 @@ class _Driver:
     async def _disturb(self) -> None:
         run, fault = self._run, self._plan.fault
         run.is_disturbed = True
-        if fault is None:
+        if fault is None and run.operator.webhooks:  # which another replica would serve
+            self._deafness = run.operator.proxy.faults.add(Fault("delay_watch"))
+            run.note("the operator gets no more watch events, but serves its webhooks")
+            self._is_down = True
+        elif fault is None:
             await run.kill()
             run.note("the operator is killed")
             self._is_down = True
@@ -169,6 +179,9 @@ class _Driver:
         run = self._run
         if self._is_down:
             self._is_down, self._has_fired = False, self._step == self._plan.last
+            if self._deafness:
+                await run.kill()
+                run.operator.proxy.faults.remove(self._deafness)
             run.note("the operator starts again")
             await run.start()
         elif self._fault is not None and self._is_holding:
@@ -233,7 +246,7 @@ class _Driver:
     async def _outwait(self) -> list[Difference]:
         """Record an undisturbed step after waiting as long as a run that differs."""
         self._has_fired = not await self._converge(self._quiet_s)
-        if self._has_fired:  # whatever differs afterwards is late
+        if self._has_fired and self._is_patient:  # whatever differs afterwards is late
             with self._slots.lent():
                 await asyncio.sleep(self._patience_s)
         self._baseline.repeats_writes |= await self._run.rest(self._quiet_s) is not None

@@ -51,6 +51,7 @@ from ..core.plans import (
 from ..core.reference import Difference
 from ..core.report import Outcome, Progress, Report, Result
 from ..core.reproduction import Start
+from ..core.requests import RANDOM
 from ..core.states import Ignores
 from ..launch import Settings
 from ..operator import Command
@@ -207,7 +208,8 @@ async def _set_up(
 class _Cause:
     """Plans that fail alike. One of them is repeated; if it fails again, that confirms all."""
 
-    first: Attempt
+    suspects: list[Attempt]
+    """The first one, and those with exactly its symptoms."""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     confirmed: Attempt | None = None
     plans: list[Plan] = field(default_factory=list)
@@ -220,6 +222,9 @@ class _Exploration:
         self._setting, self._baseline, self._on_progress = setting, baseline, on_progress
         self._slots = Slots(setting.options.jobs, self._show)
         runs, stable, options = baseline.activities, baseline.reference.stable, setting.options
+        # The pods of the setup have other names in the next exploration.
+        generated = (key for key, obj in setting.start.items() if "generateName" in obj["metadata"])
+        stable -= {key.name[-len(RANDOM) :] for key in generated if key.namespace}
         keys = (*setting.start, *(change.key for each in runs[0] for change in each.changes))
         plans = plans_of(runs, stable, {key.name for key in keys if key.kind == CRDS.kind})
         if options.plans:  # this time, only some of the runs may have made the request
@@ -239,7 +244,7 @@ class _Exploration:
         self._results = {each: Result(str(each), Outcome.NOT_RUN) for each in self._plans}
         self._done = 0
         self._causes: list[_Cause] = []
-        self._controls: dict[int, asyncio.Task[ClusterError | None]] = {}
+        self._controls: dict[tuple[int, bool], asyncio.Task[ClusterError | None]] = {}
         self._late: set[object] = set()
         """The races that are only changes long after a step."""
 
@@ -309,9 +314,13 @@ class _Exploration:
         return None
 
     async def _confirm(self, suspect: Attempt, *, may_retry: bool = True) -> None:
-        alike = (each for each in self._causes if findings.is_same_cause(each.first, suspect))
-        if (cause := next(alike, None)) is None:
-            self._causes.append(cause := _Cause(suspect))
+        for cause in self._causes:
+            if any(findings.is_same_cause(each, suspect) for each in cause.suspects):
+                if suspect.symptoms == cause.suspects[0].symptoms:
+                    cause.suspects.append(suspect)
+                break
+        else:
+            self._causes.append(cause := _Cause([suspect]))
         async with cause.lock:
             if cause.confirmed is None and not self._is_excused(suspect):
                 cause.confirmed = await self._repeat(suspect)
@@ -330,11 +339,11 @@ class _Exploration:
 
     async def _repeat(self, suspect: Attempt) -> Attempt | None:
         """Return a repetition that fails alike, unless an undisturbed run does so too."""
-        if suspect.step not in self._controls:
-            self._controls[suspect.step] = self._tasks.create_task(self._control(suspect.step))
+        if (key := (suspect.step, suspect.waited_s > 0)) not in self._controls:
+            self._controls[key] = self._tasks.create_task(self._control(*key))
         for _ in range(ATTEMPTS):
             repeated = await self._attempt(suspect.plan, is_patient=True)
-            if error := await self._controls[suspect.step]:
+            if error := await self._controls[key]:
                 raise error
             symptoms = {each.symptom for each in self._differences(suspect)}
             differences = self._differences(repeated)
@@ -344,11 +353,11 @@ class _Exploration:
                 break
         return None
 
-    async def _control(self, step: int) -> ClusterError | None:
+    async def _control(self, step: int, is_patient: bool) -> ClusterError | None:
         """Learn what an undisturbed run does if it waits as long after a step as a repetition."""
         baseline = self._baseline
         try:
-            control = await self._attempt(Plan("control", step, step), is_patient=True)
+            control = await self._attempt(Plan("control", step, step), is_patient=is_patient)
         except ClusterError as error:
             return error  # for the suspects; raising it would end all other plans
         for each in control.differences:
@@ -371,7 +380,7 @@ class _Exploration:
         call = options.call(setting.command, baseline.pause_s(), random_namespace)
         start = Start(setting.scenario.code, call, options.namespace)
         causes = [each for each in self._causes if each.confirmed and each.plans]
-        for cause in sorted(causes, key=lambda each: self._plans.index(each.plans[0])):
+        for cause in sorted(causes, key=lambda each: [*KINDS].index(each.plans[0].kind)):
             assert cause.confirmed is not None
             if differences := self._differences(cause.confirmed):
                 found.append(findings.of_attempt(cause.confirmed, differences, cause.plans, start))

@@ -157,7 +157,9 @@ class Baseline:
             for pattern in history.periodic(run.observer.history, ignores, quiet_s):
                 ignores.add(pattern)
                 self.notes[f"Not compared, because it changes periodically: {pattern}"] = None
-        self._pauses[step].append(history.pauses([began, *run.progress()], quiet_s))
+        watches = [each.time for each in run.operator.proxy.requests if each.verb == "watch"]
+        times = [began, *run.progress(), *(() if step else watches[:1])]
+        self._pauses[step].append(history.pauses(times, quiet_s))
         if await run.unmet():
             self.transient.add(step)
 

@@ -189,10 +189,7 @@ class Run:
     async def unmet(self) -> list[Difference]:
         """Return the failure of the current step's assertions, if any. Raises Stuck."""
         self._check()
-        try:
-            message = await self.step.unmet() if isinstance(self.step, AssertedStep) else ""
-        except ExploreError as error:
-            message = str(error)
+        message = await self.step.unmet() if isinstance(self.step, AssertedStep) else ""
         return [Difference("scenario", path=ASSERTION, message=message)] if message else []
 
     async def until_asserted(self) -> list[Difference]:

@@ -20,6 +20,7 @@ REFERENCES, REFERENCES_MAX = 3, 16
 JOBS_MAX = 48
 """Each run needs two of the host's networks."""
 RETRY_S, KOPF_RETRY_S = 5.0, 60.0
+WEBHOOK_IS_DOWN = re.compile("failed calling webhook|conversion webhook for .* failed")
 
 
 class ExploreError(Exception):

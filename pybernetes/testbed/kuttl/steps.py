@@ -12,11 +12,13 @@ from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import accounts, applying
+from ..core.client_configs import CRD
 from ..core.kuttl import TIMEOUT_S, Check, Command, Reference, violation
 from ..core.report import Step
-from ..explore.scenario import AssertedStep, ExploreError, Target
+from ..explore.scenario import WEBHOOK_IS_DOWN, AssertedStep, ExploreError, Target
+from ..explore.tasks import slowdown
 from ..process import Process
-from ..writes import CRD, WEBHOOK_IS_DOWN, blaming, send
+from ..writes import blaming, send
 from .code import code_of
 from .reader import Case, CaseStep, Document
 
@@ -152,7 +154,7 @@ class _Run:
         wait = _within if command.ignore_failure else self._patiently
         waiter = partial(wait, command.timeout or self.timeout_s)
         failure, output = await self._execute(command, source, waiter)
-        if failure and WEBHOOK_IS_DOWN in output:
+        if failure and WEBHOOK_IS_DOWN.search(output):
             await self._target.settle()
             failure, _ = await self._execute(command, source, waiter)
         if failure and not command.ignore_failure:
@@ -214,5 +216,5 @@ class _Run:
 
 
 async def _within(timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
-    async with asyncio.timeout(timeout_s if timeout_s > 0 else None):
+    async with asyncio.timeout(timeout_s * slowdown() if timeout_s > 0 else None):
         await wait()

@@ -38,13 +38,14 @@ NO_GRPC: Final = (
 )
 _FAILED_PRECONDITION: Final = "9"
 _NAME: Final = "fault-proxy"
+_NAMES: Final = (HOST, "localhost", "kubernetes.default.svc")
 
 
 @cache
 def _certificate() -> tuple[ssl.SSLContext, bytes]:
     """Return the TLS context of this process's proxies, and its CA. No key stays on disk."""
     with tempfile.TemporaryDirectory(prefix=f"{_NAME}-") as directory:
-        files = issue(make_ca(Path(directory)), _NAME, (), (HOST, "localhost"), Path(directory))
+        files = issue(make_ca(Path(directory)), _NAME, (), _NAMES, Path(directory))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(files.cert, files.key)
         return context, files.ca.read_bytes()
@@ -179,8 +180,9 @@ class FaultProxy:
 
     async def _handle(self, asked: http.Request, reply: Reply) -> None:
         session = self._session
-        given = asked.header("authorization").encode()
-        if not secrets.compare_digest(given, f"Bearer {self._token}".encode()):
+        scheme, _, token = asked.header("authorization").encode().partition(b" ")
+        is_bearer = scheme.lower() == b"bearer"  # in a pod, the Python client sends lower case
+        if not (is_bearer and secrets.compare_digest(token, self._token.encode())):
             return await refuse(reply, Unauthorized("Unauthorized").to_status())
         asked.peer.authenticated()
         self.is_connected.set()

@@ -38,10 +38,12 @@ class WatchRelay:
         self._log = log
         self._activity = activity
         self._is_protobuf = is_protobuf
-        self._events: deque[tuple[float, bytes, bool]] = deque()
+        self._events: deque[tuple[float | None, bytes, bool]] = deque()
         """The time of arrival, the event, and whether it may give the operator work."""
         self._held_bytes = 0
         self._is_complete = False
+        self._is_listing = request.allows_stale and request.fault != "stale_list"
+        """Whether the events are still those of a streaming list, which no watch fault delays."""
         self._ending: SetFault | None = None
         self._earlier = set(faults.all)
         self._wake = asyncio.Event()
@@ -98,10 +100,12 @@ class WatchRelay:
         kind, revision = messages.read_event(event, is_protobuf=self._is_protobuf)
         self._log.saw(self._request, revision)
         is_work = kind != "BOOKMARK" and not self._request.is_heartbeat
-        if kind != "BOOKMARK":
+        arrived_at = None if self._is_listing else time.monotonic()
+        self._is_listing &= kind != "BOOKMARK"
+        if kind != "BOOKMARK" and arrived_at:
             for each in self._faults.selecting(self._request, "delay_watch"):
                 self._faults.hit(each)
-        self._events.append((time.monotonic(), event, is_work))
+        self._events.append((arrived_at, event, is_work))
         self._wake.set()
 
     async def _deliver(self, send: Callable[[bytes], Awaitable[None]]) -> None:
@@ -111,7 +115,8 @@ class WatchRelay:
                 await self._wake.wait()
                 continue
             arrived_at, event, is_work = self._events[0]
-            wait_s = self._faults.event_time(self._request, arrived_at) - time.monotonic()
+            due_at = self._faults.event_time(self._request, arrived_at) if arrived_at else 0
+            wait_s = due_at - time.monotonic()
             with self._activity.busy(counts=is_work and wait_s < math.inf):
                 if wait_s <= 0:
                     self._events.popleft()

@@ -28,6 +28,11 @@ from tests.support.waiting import eventually
 MERGE = "application/merge-patch+json"
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 OURS = {"labelSelector": "ours"}
+STREAMING = {
+    "sendInitialEvents": "true",
+    "resourceVersionMatch": "NotOlderThan",
+    "allowWatchBookmarks": "true",
+}
 QUIET_S = 0.01
 
 
@@ -248,6 +253,46 @@ async def test_only_a_list_that_allows_it_is_stale_and_its_watch_catches_up(
     await eventually(lambda: events, ["DELETED", "ADDED"])
     proxy.add(Fault("end_watch"))
     await watching
+
+
+@pytest.mark.parametrize(
+    ("accept", "kind"),
+    [
+        (f"{PROTOBUF},application/json", "ConfigMap"),
+        (f"{PROTOBUF};as=PartialObjectMetadata;g=meta.k8s.io;v=v1", "PartialObjectMetadata"),
+    ],
+)
+async def test_a_streaming_list_is_stale_and_then_catches_up(
+    proxy: FaultProxy, operator: Maps, admin: Maps, accept: str, kind: str
+) -> None:
+    await operator.create("old")
+    stale = proxy.add(Fault("stale_list", resource="configmaps"))
+    await admin.delete("old")
+    stream = operator.rest.stream(operator.path, OURS | STREAMING | {"watch": "1"}, accept=accept)
+    buffer, seen = bytearray(), list[tuple[str, str]]()
+    async with aclosing(stream):
+        while len(seen) < 3:
+            buffer += await anext(stream)
+            for event in map(orjson.loads, messages.take_events(buffer, is_protobuf=False)):
+                seen.append((event["type"], event["object"]["kind"]))
+            if len(seen) == 2:
+                proxy.faults.remove(stale)
+    assert stale.is_removed
+    assert seen[:3] == [("ADDED", kind), ("BOOKMARK", kind), ("DELETED", kind)]
+
+
+async def test_a_delayed_watch_does_not_delay_its_streaming_list(
+    proxy: FaultProxy, operator: Maps, admin: Maps
+) -> None:
+    await admin.create("a")
+    held, events = proxy.add(Fault("delay_watch")), list[str]()
+    watching = asyncio.ensure_future(operator.watch(events, **STREAMING))
+    await eventually(lambda: events, ["ADDED", "BOOKMARK"])
+    await admin.delete("a")
+    await eventually(lambda: held.hits, 1)
+    proxy.add(Fault("end_watch"))
+    await watching
+    assert events == ["ADDED", "BOOKMARK"]
 
 
 async def test_the_upstream_kubeconfig_decides_the_user(pyb: Pyb) -> None:

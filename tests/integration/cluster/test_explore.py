@@ -10,9 +10,12 @@ from pathlib import Path
 import pytest
 
 from pybernetes.component import pids
+from pybernetes.testbed import reaper
+from tests.support import widget_operator
 from tests.support.local_cluster import PYBERNETES
 from tests.support.paths import ROOT
 from tests.support.waiting import until
+from tests.support.widget_project import GROUP, MANIFESTS
 
 EXAMPLE = ROOT / "examples" / "operator"
 
@@ -26,6 +29,7 @@ def explore(
     return subprocess.Popen(
         [PYBERNETES, "explore", "--jobs=1", *flags, scenario, "--", *command],
         env=os.environ | variables,
+        stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
     )
@@ -72,3 +76,27 @@ def test_the_operator_gets_a_cluster_of_the_requested_version(tmp_path: Path) ->
     flags = ["--kubernetes-version=1.32"]
     with explore(tmp_path, EXAMPLE / "scenario", "sh", "-c", script, flags=flags) as process:
         assert "v1.32.0" in process.communicate()[1]
+
+
+@pytest.mark.needs("user-namespaces")
+@pytest.mark.timeout(600)
+def test_a_project_is_explored_to_the_end_although_its_clusters_die(tmp_path: Path) -> None:
+    """Both copies listen on 9443, and the step needs their webhooks also during a downtime."""
+    (project := tmp_path / "install.yaml").write_text(MANIFESTS)
+    (scenario := tmp_path / "scenario").mkdir()
+    widget = f"{{apiVersion: {GROUP}/v2, kind: Widget, metadata: {{name: a}}}}"
+    (scenario / "1.yaml").write_text(widget)
+    script = f"import runpy; runpy.run_path({widget_operator.__file__!r})['main']({GROUP!r}, '')"
+    flags = [f"--deploy={project}", "--jobs=2", "--references=2", "--quiet-time=0.2"]
+    flags += ["--plan=downtime *", "--plan=kill *.com default/a *", "--fail-incomplete"]
+    with explore(tmp_path, scenario, sys.executable, "-c", script, flags=flags) as process:
+        assert process.stderr is not None
+        assert any(line.startswith("0/2 plans") for line in process.stderr)
+        fork_server = reaper.children(f"/proc/{process.pid}/task/{process.pid}")[0]
+        workers = reaper.children(f"/proc/{fork_server}/task/{fork_server}")
+        for worker in workers:
+            os.kill(worker, signal.SIGKILL)
+        report = process.communicate()[0]
+    assert (len(workers), process.returncode) == (2, 0)
+    assert "Not tried: conflict needs an update or a patch that has a resourceVersion." in report
+    assert report.endswith("Plans: 2 passed.\n"), report

@@ -25,7 +25,7 @@ api = http.client.HTTPSConnection(
     int(os.environ["KUBERNETES_SERVICE_PORT"]),
     context=ssl.create_default_context(cafile=account / "ca.crt"),
 )
-api.request("GET", "/api", headers={{"Authorization": "Bearer " + (account / "token").read_text()}})
+api.request("GET", "/api", headers={{"Authorization": "bearer " + (account / "token").read_text()}})
 assert api.getresponse().status == 200
 runpy.run_path({widget_operator.__file__!r})["main"]({GROUP!r}, sys.argv[1])
 """

@@ -44,6 +44,8 @@ def test_each_bug_is_found_once_and_its_lines_fail_until_it_is_fixed(
         "the response to create secrets NS/lamp-* is lost in step 1": Outcome.PASSED,
         "restart on a view of configmaps that lacks step 1": Outcome.FAILED,
         "late watch of configmaps in step 1": Outcome.PASSED,
+        "list secrets NS fails with 500 in startup": Outcome.PASSED,
+        "list secrets NS fails with 500 in step 1": Outcome.PASSED,
     }
     assert [each.timeline[-1].replace(pyb.namespace, "NS") for each in report.findings] == [
         "  Secret NS/lamp-*: there are 0, expected 1",
@@ -66,6 +68,49 @@ def test_each_bug_is_found_once_and_its_lines_fail_until_it_is_fixed(
     assert run(ignored, "careless") == len(ignored.code) - 1
     assert run(ignored, "none") == len(ignored.code)
     assert run(stale, "careless") == len(stale.code) - 1
+
+
+def recreate(pyb: Pyb) -> Iterator[str]:
+    yield from switch_on(pyb)
+    pyb.delete("configmap", "switch")
+    yield "delete"
+    yield from switch_on(pyb)
+
+
+def test_an_operator_that_sleeps_locks_and_streams_is_blamed_only_for_its_bugs(pyb: Pyb) -> None:
+    key, switch = f"secrets {pyb.namespace}/key", f"configmaps {pyb.namespace}/switch"
+    stale = "restart after step 3 on a view of configmaps from the deletion in step 2"
+    expected = {
+        f"kill after create {key} in step 1": Outcome.PASSED,
+        f"patch {switch} fails with 409 in step 1": Outcome.PASSED,
+        f"get {key} fails with 500 in step 1": Outcome.FAILED,
+        stale: Outcome.FAILED,
+    }
+    vault = [sys.executable, str(ROOT / "tests/support/vault_operator.py")]
+    options = FAST | {"plans": [*expected], "env": {"WATCHED": pyb.namespace}}
+    report = pyb.explore(recreate, vault, check=False, **options)
+    assert {each.plan: each.outcome for each in report.results} == expected
+    assert report.findings[0].replay == f'pyb.explore(..., plans=["{stale}"])'
+    *lines, check = report.findings[0].code
+    assert pyb.namespace not in "".join(lines)
+    exec("\n".join(lines), names := {"pyb": pyb, "recreate": recreate})
+    with pytest.raises(AssertionError):
+        exec(check, names)
+
+
+def test_a_run_that_cannot_be_judged_leaves_the_other_results(pyb: Pyb) -> None:
+    def breaks_without_a_lamp(objects: Sequence[Json]) -> None:
+        names = {each["metadata"]["name"].partition("-")[0] for each in objects}
+        if "switch" in names and "lamp" not in names:
+            raise RuntimeError("broken")
+
+    options = FAST | {"faults": ["kill", "fail"], "invariants": [breaks_without_a_lamp]}
+    report = pyb.explore(switch_on, command("careless"), check=False, **options)
+    assert [(each.outcome, each.detail) for each in report.results] == [
+        (Outcome.PASSED, ""),
+        (Outcome.ERROR, "RuntimeError: broken"),
+    ]
+    assert report.summary.startswith("Incomplete: no findings")
 
 
 def test_a_race_and_a_violated_invariant_fail_the_test_but_no_plan(
@@ -109,6 +154,7 @@ def test_an_operator_that_crashes_leaves_nothing_running(pyb: Pyb, tmp_path: Pat
         ({"faults": ["kil"]}, "faults: Unsupported value: 'kil'"),
         ({"ignore": "Secret"}, "ignore: Invalid value: 'Secret': must be a list"),
         ({"time_limit_s": float("nan")}, "time_limit_s: Invalid value: nan"),
+        ({"shard": "0/2"}, "shard: Invalid value: '0/2': must be like 1/4"),
         ({}, "explore: needs a dedicated cluster"),
     ],
 )

@@ -1,13 +1,15 @@
 import io
 import os
+import shlex
+from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
-from pybernetes.cli.explore import Display
+from pybernetes.cli.explore import Display, exit_code, replay_command
 from pybernetes.cli.main import main
-from pybernetes.testbed.core.report import Progress
+from pybernetes.testbed.core.report import Finding, Outcome, Progress, Report, Result
 
 
 @pytest.mark.parametrize(
@@ -62,3 +64,20 @@ def test_a_terminal_gets_a_bar_that_is_erased_at_the_end(monkeypatch: pytest.Mon
         with Display(terminal) as display:
             display.show(Progress(1, 4, 0))
         assert screen.read(len(expected)) == expected
+
+
+def test_a_replay_keeps_all_but_the_choice_of_plans_and_the_junit_file() -> None:
+    words = "explore --shard=1/2 s --junit a --env 'A=b c' --plan x --jobs 2 -- go --plan y -- -v"
+    assert replay_command(shlex.split(words), "kill $(a) (#2)") == (
+        "pybernetes explore s --env 'A=b c' --jobs 2 --plan 'kill $(a) (#2)' -- go --plan y -- -v"
+    )
+
+
+@pytest.mark.parametrize(
+    ("outcome", "codes"),
+    [(Outcome.NOT_FIRED, [0, 0]), (Outcome.NOT_RUN, [0, 3]), (Outcome.ERROR, [3, 3])],
+)
+def test_only_findings_exit_with_1(outcome: Outcome, codes: list[int]) -> None:
+    report = Report((), (Result("a", Outcome.PASSED), Result("b", outcome)), 0)
+    assert [exit_code(report, must_complete=each) for each in (False, True)] == codes
+    assert exit_code(replace(report, findings=(Finding("", ()),)), must_complete=True) == 1

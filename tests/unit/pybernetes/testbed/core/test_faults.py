@@ -110,7 +110,7 @@ def test_a_conflict_on_create_means_that_the_object_exists() -> None:
         (Fault("fail", "create", "secrets", "kye"), "these requests: create shop/key, watch"),
         (Fault("fail", "create", occurrence=2), "it selected 1 of the operator's requests"),
         (Fault("delay_watch"), "no watch that it selects had an event"),
-        (Fault("stale_list"), "no list since had resourceVersion=0, and others are never stale"),
+        (Fault("stale_list"), "had resourceVersion=0 or was streamed; others are never stale"),
     ],
     ids=range(5),
 )

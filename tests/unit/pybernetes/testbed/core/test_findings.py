@@ -21,7 +21,7 @@ FAIL = Plan("fail", 1, 1, Fault("fail", "create", "services", "a", "ns"))
 
 
 def attempt(plan: Plan, *differences: Difference, step: int = 1) -> Attempt:
-    steps = (Activity(Step("create", "next(steps)"), (), frozenset()),) * (step + 1)
+    steps = (Activity(Step("create", "next(steps)"), (), ()),) * (step + 1)
     return Attempt(plan, steps, (), step - 1, differences, waited_s=5.0)
 
 

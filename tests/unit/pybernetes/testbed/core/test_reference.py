@@ -4,6 +4,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
+from pybernetes.testbed.core import findings
 from pybernetes.testbed.core.reference import Reference
 from pybernetes.testbed.core.states import Ignores, Key, State, is_derived, words_of
 
@@ -162,3 +163,21 @@ def test_a_pattern_that_matches_nothing_is_known_and_an_invalid_one_is_refused()
 def test_only_the_pods_of_built_in_controllers_are_derived() -> None:
     owned = [{"kind": "Pod", "metadata": {"ownerReferences": [{"kind": k}]}} for k in ("Job", "X")]
     assert [is_derived(each) for each in owned] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("status", "differs"),
+    [
+        ({"lastErrorTime": "2026-01-02T03:04:05Z"}, False),
+        ({"conditions": [{"type": "Degraded", "status": "False", "reason": "Fixed"}]}, False),
+        ({"conditions": [{"type": "Degraded", "status": "True"}]}, True),
+        ({"conditions": [{"type": "Ready", "status": "False"}]}, True),
+    ],
+)
+def test_a_status_may_show_that_a_fault_is_over(status: Json, differs: bool) -> None:
+    assert bool(differences(learn(widget(), widget()), widget(status=status))) == differs
+
+
+def test_a_timestamp_that_only_some_runs_have_is_no_finding() -> None:
+    reference = learn(widget(), widget(), widget(spec={"added": "2026-01-02T03:04:05Z"}))
+    assert findings.of_races([*reference.races.values()], []) == []

@@ -1,5 +1,7 @@
 """The request log: occurrences, its size limit, and RBAC rules."""
 
+import pytest
+
 from pybernetes.testbed.core.requests import Request, RequestLog
 
 
@@ -36,3 +38,26 @@ def test_rules_include_requests_that_no_longer_fit() -> None:
 def test_a_request_prints_as_one_line() -> None:
     request = Request("patch", "apps", "deployments", "scale", "shop", "web", fault="kill_before")
     assert str(request) == "patch deployments.apps/scale shop/web: no response [kill_before]"
+
+
+@pytest.mark.parametrize(
+    ("holder", "duration_s", "is_starting", "is_election"),
+    [
+        ("anything", 3600, True, True),
+        ("pod_0b0c4a5e-1111-4222-8333-444455556666", 15, False, True),
+        ("laptop", 137, False, True),
+        ("laptop", 3600, False, False),
+        ("laptops", 15, False, False),
+        ("0b0c4a5e-1111-4222-8333-444455556666", 15, False, False),
+    ],
+)
+def test_a_lock_is_no_leader_election(
+    holder: str, duration_s: int, is_starting: bool, is_election: bool
+) -> None:
+    log = RequestLog()
+    log.append(
+        Request("create", "", "leases", "", "ns", "a", changed=True), is_starting=is_starting
+    )
+    spec = {"holderIdentity": holder, "leaseDurationSeconds": duration_s}
+    lease = {"metadata": {"namespace": "ns", "name": "a"}, "spec": spec}
+    assert log.is_leader_election(lease, ("laptop", "")) == is_election

@@ -1,0 +1,29 @@
+from itertools import pairwise
+from typing import Any
+
+from pybernetes.testbed.core import history
+from pybernetes.testbed.core.history import Change
+from pybernetes.testbed.core.states import Ignores, Key
+
+KEY = Key("widgets.example.com", "Widget", "ns", "a")
+
+
+def changes(statuses: dict[float, Any]) -> list[Change]:
+    objects = [(time, {"metadata": {}, "status": each}) for time, each in statuses.items()]
+    return [Change(time, 0, KEY, old, new) for (_, old), (time, new) in pairwise(objects)]
+
+
+def test_a_new_timestamp_is_no_progress_and_ends_no_pause() -> None:
+    phases = {0: "New", 1: "Busy", 3: "Busy", 5: "Ready", 9: "Ready"}
+    made = changes({t: {"phase": p, "at": f"2026-01-02T03:04:0{t}Z"} for t, p in phases.items()})
+    times = history.progress(made, Ignores())
+    assert (times, history.pauses([0, *times], 1)) == ([1, 5], [4])
+
+
+def test_a_counter_is_periodic_but_a_burst_is_not() -> None:
+    burst = {n / 10: {"ready": n, "last checks": 0} for n in range(9)}
+    made = changes(burst | {5.0 * n: {"ready": 8, "last checks": n} for n in range(1, 6)})
+    ignores = Ignores()
+    assert history.periodic(made, ignores, 1) == ["Widget:status.last*checks"]
+    ignores.add("Widget:status.last*checks")
+    assert history.progress(made, ignores)[-1] == 0.8
