@@ -149,12 +149,14 @@ def _report(arguments: argparse.Namespace) -> "Report":
             f"explore needs Linux, and this is {sys.platform}; run it in a container"
         )
     import asyncio
+    import gc
     import signal
     from dataclasses import fields, replace
 
     import uvloop
 
     from pybernetes.cluster.validation import validate
+    from pybernetes.component.run import GC_THRESHOLDS
     from pybernetes.testbed import directory
     from pybernetes.testbed.clusters import EMPTY
     from pybernetes.testbed.core.reproduction import literal
@@ -186,6 +188,7 @@ def _report(arguments: argparse.Namespace) -> "Report":
             scenario, command, options, origin, on_progress=display.show, replay=replay
         )
 
+    gc.set_threshold(*GC_THRESHOLDS)
     try:
         with Display(sys.stderr) as display:
             return uvloop.run(run(display))

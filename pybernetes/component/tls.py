@@ -124,8 +124,9 @@ def _shared(create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles) -> ss
 
     An added CA is no change: contexts load it themselves, and connections can stay open.
     """
-    paths = [each.parent.resolve() / each.name for each in (files.ca, files.cert, files.key)]
-    files = TlsFiles(*paths)
+    paths = (files.ca, files.cert, files.key)
+    real = {directory: directory.resolve() for directory in {each.parent for each in paths}}
+    files = TlsFiles(*(real[each.parent] / each.name for each in paths))
     content = key_pair(files.cert, files.key).newest(), ca_bundle(files.ca).removals()
     return _by_content(create, files)(content)
 

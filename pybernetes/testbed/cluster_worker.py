@@ -24,6 +24,9 @@ from pybernetes.transport.log import NullOutput, write_to
 from .clusters import Channel
 from .host import Host
 
+IMPORTED_LATE = ("cluster.pki.issuer", "machinery.yaml_events", "services.nodeagent.pods.simulator")
+"""What every worker would otherwise import for itself."""
+
 
 async def _host_clusters(pool: Channel, host: Host) -> None:
     """Raises ClusterError if a cluster crashes, and EOFError when the pool is gone."""
@@ -65,7 +68,8 @@ def main() -> None:
     raise_descriptor_limit(DESCRIPTORS)
     gc.set_threshold(*GC_THRESHOLDS)
     preload.load(programs.MODULES)
-    import_module("pybernetes.cluster.pki.issuer")
+    for name in IMPORTED_LATE:
+        import_module(f"pybernetes.{name}")
     gc.freeze()
     directory, workers = Path(mkdtemp(prefix="pybernetes-clusters-")), list[int]()
     try:

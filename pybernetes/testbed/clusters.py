@@ -3,7 +3,7 @@
     async with ClusterPool() as pool:
         async with pool.fresh(replace(EMPTY, simulated_nodes=3)) as spec:
             ...  # install the CRDs through spec.kubeconfig
-            await settling.settle(spec)
+            await (await pool.components(spec)).settle()
             installed = await snapshot.take(spec)
         async with pool.fresh(installed) as spec:
             ...
@@ -22,12 +22,15 @@ import pickle
 import signal
 import socket
 from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from pybernetes import own_process
+from pybernetes.client.settle import Components
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+
+from .settling import components_of
 
 if TYPE_CHECKING:
     from .snapshot import Snapshot
@@ -93,6 +96,9 @@ class ClusterPool:
     def __init__(self) -> None:
         self._workers: list[Channel] = []
         self._idle: list[Channel] = []
+        self._directories: dict[Channel, Path] = {}
+        """That of each worker's cluster."""
+        self._components: dict[Path, tuple[Components, AsyncExitStack]] = {}
 
     async def __aenter__(self) -> Self:
         self._control, theirs = socket.socketpair()
@@ -108,6 +114,8 @@ class ClusterPool:
         self._control.close()
         for worker in self._workers:
             worker.close()
+        for _, held in self._components.values():
+            await held.aclose()
         try:
             await asyncio.wait_for(self._server.wait(), STOP_S)
         except TimeoutError:
@@ -125,10 +133,20 @@ class ClusterPool:
         worker = self._idle.pop() if self._idle else await self._new_worker()
         spec = await _request(worker, origin, START_S)
         try:
+            old, self._directories[worker] = self._directories.get(worker), spec.data_dir
+            if old != spec.data_dir and old in self._components:
+                await self._components.pop(old)[1].aclose()
             yield spec
         finally:
             await _request(worker, None, STOP_S)
             self._idle.append(worker)
+
+    async def components(self, spec: ClusterSpec) -> Components:
+        """Return those of a cluster in use. They stay connected when it is rewound."""
+        if spec.data_dir not in self._components:
+            held = AsyncExitStack()
+            self._components[spec.data_dir] = await components_of(spec, held), held
+        return self._components[spec.data_dir][0]
 
     async def _new_worker(self) -> Channel:
         ours, theirs = socket.socketpair()

@@ -44,6 +44,8 @@ limit leaves 0.2 s between requests."""
 FIRST_WATCH_S = 2.0
 """How long a new process may sleep before its first watch; it may be one that never watches."""
 SAMPLE_S = 0.025
+SAMPLES = 12
+"""A quiet time has about this many samples, unless it is very short or long."""
 BUSY_TICKS = 4
 """This much CPU time, in hundredths of a second, per QUIET_S is work, not a runtime's upkeep."""
 CONNECT_S = 60.0
@@ -228,6 +230,11 @@ class Operator:
         finally:
             await self.kill()
 
+    async def ended(self) -> None:
+        """Wait until its latest process, if there is one, has ended."""
+        if self._process is not None:
+            await self._process.ended(None)
+
     def check(self) -> None:
         """Raise OperatorExited if it has exited by itself."""
         if self._is_wanted and self.exit_code is not None:
@@ -248,8 +255,9 @@ class Operator:
         self._is_starting = False
         slept_s, ticks_before = 0.0, None
         busy_ticks = BUSY_TICKS * max(1, self.quiet_s / QUIET_S)
+        sample_s = min(max(SAMPLE_S, self.quiet_s / SAMPLES), QUIET_S)
         while slept_s < self.quiet_s:
-            has_work, ticks = await self._sample()
+            has_work, ticks = await self._sample(sample_s)
             if _has_worked(self, seen):
                 return False
             if not self.is_running:
@@ -257,11 +265,11 @@ class Operator:
             if ticks_before is None or abs(ticks - ticks_before) >= busy_ticks:
                 slept_s, ticks_before = 0.0, ticks
             elif not has_work:
-                slept_s += SAMPLE_S
+                slept_s += sample_s
         return True
 
-    async def _sample(self) -> tuple[bool, int]:
-        await self.proxy.idle(SAMPLE_S)
+    async def _sample(self, after_s: float = SAMPLE_S) -> tuple[bool, int]:
+        await self.proxy.idle(after_s)
         self.check()
         return self._process.activity() if self._process and self.is_running else (False, 0)
 

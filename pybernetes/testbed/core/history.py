@@ -1,7 +1,7 @@
 """The changes of objects during one step, and the pauses between them."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from pybernetes.machinery.dataclass import dataclass
@@ -47,6 +47,14 @@ def progress(changes: Sequence[Change], ignores: Ignores) -> list[float]:
 def pauses(times: Sequence[float], least_s: float) -> list[float]:
     """Return the intervals between some times that are longer than `least_s`."""
     return [end - start for start, end in pairwise(sorted(times)) if end - start > least_s]
+
+
+def blocked_pods(changes: Sequence[Change]) -> Iterator[tuple[str, Key]]:
+    """Yield the reason for which a container still waits after some changes, and its pod."""
+    for key, pod in {each.key: each.new for each in changes if each.key.resource == "pods"}.items():
+        for status in (pod or {}).get("status", {}).get("containerStatuses", ()):
+            if waiting := status.get("state", {}).get("waiting"):
+                yield waiting.get("reason", ""), key
 
 
 def periodic(changes: Sequence[Change], ignores: Ignores, pause_s: float) -> list[str]:

@@ -31,7 +31,7 @@ async def attempt(
         async with in_background(driver.cause_conflict()):
             result = await driver.drive()
         if result.differences or plan.kind == "control":
-            run.check_not_stalled()
+            run.observer.check_not_stalled()
         return result
 
 

@@ -21,21 +21,16 @@ The time limit leaves unfinished plans as not run. Neither affects the results o
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack, suppress
 from dataclasses import field, replace
 from functools import partial
 from typing import TypeVar
 
 import grpc
 
-from pybernetes.api.core_v1 import Namespace
-from pybernetes.client.connection import open_connection
-from pybernetes.client.settle import NotSettledError
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import AlreadyExists, ApiError, BadRequest, Invalid
+from pybernetes.machinery.errors import ApiError
 
-from ..accounts import FIELD_MANAGER
 from ..clusters import EMPTY, ClusterPool
 from ..core import findings
 from ..core.plans import (
@@ -53,17 +48,16 @@ from ..core.report import Outcome, Progress, Report, Result
 from ..core.reproduction import Start
 from ..core.requests import RANDOM
 from ..core.states import Ignores
-from ..launch import Settings
 from ..operator import Command
-from ..settling import components_of
-from ..snapshot import Snapshot, take
+from ..snapshot import Snapshot
 from ..webhooks import CRDS
 from .attempt import REPEATS, attempt
+from .installation import launch_settings, set_up
 from .observer import decode
 from .references import Baseline
 from .run import Setting
-from .scenario import ExploreError, Options, Scenario, Target
-from .tasks import Slots, slowdown, task_group
+from .scenario import ExploreError, Options, Scenario
+from .tasks import Slots, task_group
 
 R = TypeVar("R")
 
@@ -91,7 +85,7 @@ async def explore(
     running, also after a cancellation.
     """
     began, ignores = time.monotonic(), Ignores(options.ignore)
-    launch = await _launch_settings(options)
+    launch = await launch_settings(options)
     if launch.is_exclusive:
         if (options.jobs or 1) > 1:
             raise ValueError("jobs: must be 1, because the operator has fixed ports on the host")
@@ -102,7 +96,7 @@ async def explore(
         limit = asyncio.timeout(options.time_limit_s)
         try:
             async with limit:
-                snapshot = await _persist(partial(_set_up, pool, origin, scenario, options, launch))
+                snapshot = await _persist(partial(set_up, pool, origin, scenario, options, launch))
                 records = filter(
                     None, (decode(each.key, each.value, snapshot.spec) for each in snapshot.records)
                 )
@@ -126,25 +120,6 @@ async def explore(
     return replace(report, findings=tuple(found))
 
 
-async def _launch_settings(options: Options) -> Settings:
-    project = None
-    if options.deploy:
-        from ..deploy import read  # slow to import
-
-        project = await asyncio.to_thread(
-            read, options.deploy, deployment=options.deployment, namespace=options.namespace
-        )
-    return Settings(
-        project,
-        options.service_account,
-        options.env,
-        options.cwd,
-        options.webhook_service,
-        options.webhook_port,
-        options.host_network,
-    )
-
-
 async def _persist(
     work: Callable[[], Awaitable[R]], failures: tuple[type[Exception], ...] = _FAILURES
 ) -> R:
@@ -154,6 +129,8 @@ async def _persist(
         try:
             return await work()
         except failures as error:
+            if (task := asyncio.current_task()) and task.cancelling():  # it failed to clean up
+                raise asyncio.CancelledError from error
             messages.append(f"{type(error).__name__}: {error}".removeprefix("ClusterError: "))
     raise ClusterError("; ".join(dict.fromkeys(messages)))
 
@@ -163,45 +140,6 @@ async def _record_baseline(setting: Setting) -> Baseline:
     for count in [1] * options.references if options.jobs == 1 else [options.references]:
         await baseline.record(count)
     return baseline
-
-
-async def _set_up(
-    pool: ClusterPool,
-    origin: ClusterSpec | Snapshot,
-    scenario: Scenario,
-    options: Options,
-    launch: Settings,
-) -> Snapshot:
-    """Return the starting point of all runs."""
-    if (
-        isinstance(origin, Snapshot)
-        and not (scenario.setup or launch.deploy)
-        and origin.namespace == options.namespace
-    ):
-        return origin
-    async with AsyncExitStack() as stack:
-        spec = await stack.enter_async_context(pool.fresh(origin))
-        opening = open_connection(spec.kubeconfig, field_manager=FIELD_MANAGER)
-        connection = await stack.enter_async_context(opening)
-        try:
-            with suppress(AlreadyExists):
-                await connection.client.create(Namespace, {"metadata": {"name": options.namespace}})
-        except (BadRequest, Invalid) as error:
-            raise ValueError(f"namespace: {error.message}") from None
-        components = await components_of(spec, stack)
-        settle = partial(components.settle, options.settle_s * slowdown(), ignore_blocked=True)
-        if launch.deploy:
-            from ..deploy import install
-
-            await install(launch.deploy, connection, options.namespace)
-        try:
-            await settle()
-            if scenario.setup is not None:
-                await scenario.setup(Target(spec, connection, options.namespace, settle))
-                await settle()
-        except NotSettledError as error:
-            raise ExploreError(f"setup: {error}") from None
-        return await take(spec, options.namespace)
 
 
 @dataclass(slots=True)
@@ -394,6 +332,7 @@ class _Exploration:
         notes += baseline.notes
         remarks = [
             *setting.scenario.notes,
+            *baseline.blocked.values(),
             *(deploy.notes if (deploy := setting.launch.deploy) else ()),
         ]
         (notes if options.faults else remarks).extend(f"Not tried: {e}." for e in self._unplanned)

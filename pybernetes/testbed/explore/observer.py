@@ -33,6 +33,11 @@ from ..core.requests import Request
 from ..rewinding import is_housekeeping
 from .tasks import in_background
 
+PING_S = 3.0
+"""Longer than the interval of a node's heartbeats, which make pings unnecessary."""
+STALL_S = 7.0
+"""So long a silence can make correct clients fail, or lose their leadership."""
+
 
 def decode(path: bytes, value: bytes, spec: ClusterSpec) -> tuple[Key, Json] | None:
     """Return the object in a record of the store; None for other records and volatile objects."""
@@ -77,6 +82,26 @@ class Observer:
         self.has_seen_kopf = False
         self.has_changed = asyncio.Event()
         """Set by each such change; the caller clears it."""
+        self._heard_at, self._silence_s = time.monotonic(), 0.0
+
+    def _end_silence(self) -> None:
+        before, self._heard_at = self._heard_at, time.monotonic()
+        self._silence_s = max(self._silence_s, self._heard_at - before)
+
+    async def ping(self) -> None:
+        """Until cancelled, make sure that only a stalled cluster is silent."""
+        while True:
+            if (left_s := self._heard_at + PING_S - time.monotonic()) > 0:
+                await asyncio.sleep(left_s)
+            else:
+                await self.current_revision()
+                self._end_silence()
+
+    def check_not_stalled(self) -> None:
+        """Raise ClusterError if the machine may be to blame for what went wrong."""
+        self._end_silence()
+        if self._silence_s > STALL_S:
+            raise ClusterError(f"the cluster of a run did not respond for {self._silence_s:.0f} s")
 
     async def current_revision(self) -> int:
         """Return the store's revision."""
@@ -110,6 +135,7 @@ class Observer:
                     self._note(event)
                     self.revision = event.kv.mod_revision
                 self._progress.set()
+                self._end_silence()
         except grpc.RpcError as error:
             raise ClusterError(f"the cluster of a run has failed: {error.details()}") from None
         finally:
@@ -170,5 +196,5 @@ async def observing(
     async with dial(servers.addresses[0], servers.tls, keepalive=False) as channel:
         observer = Observer(spec, channel, start, ignores)
         observer.revision = await observer.current_revision()
-        async with in_background(observer.follow()):
+        async with in_background(observer.follow()), in_background(observer.ping()):
             yield observer

@@ -57,8 +57,10 @@ class Baseline:
         self.transient: set[int] = set()
         """The steps whose assertions hold only for a while."""
         self.notes: dict[str, None] = {}
+        self.blocked: dict[str, str] = {}
+        """By reason, a pod that cannot start: what the operator does afterwards has no plans."""
         self._pauses: defaultdict[int, list[list[float]]] = defaultdict(list)
-        """Those of each step in each patient run."""
+        """Those of each step in each run."""
         self._rested_at: dict[Run, float] = {}
         self._retry_s = 0.0
         self._is_kopf = False
@@ -159,7 +161,12 @@ class Baseline:
                 self.notes[f"Not compared, because it changes periodically: {pattern}"] = None
         watches = [each.time for each in run.operator.proxy.requests if each.verb == "watch"]
         times = [began, *run.progress(), *(() if step else watches[:1])]
-        self._pauses[step].append(history.pauses(times, quiet_s))
+        if max(times) > self._rested_at[run] + self._setting.options.settle_s:
+            self.notes[f"Objects keep changing after step {step}, so it has no clear end."] = None
+        else:
+            self._pauses[step].append(history.pauses(times, quiet_s))
+        for reason, pod in history.blocked_pods(run.observer.history):
+            self.blocked.setdefault(reason, f"After step {step}, {pod} cannot start: {reason}.")
         if await run.unmet():
             self.transient.add(step)
 
@@ -175,7 +182,7 @@ class Baseline:
                 return
             if (left_s := deadline - time.monotonic()) <= 0:
                 for run in runs:
-                    run.check_not_stalled()
+                    run.observer.check_not_stalled()
                 return
             await first_of(*(run.wait_for_change(left_s) for run in runs))
             await _each(runs, lambda run: run.rest(self._setting.options.quiet_s))
@@ -188,7 +195,7 @@ async def _each(runs: Sequence[Run], work: Callable[[Run], Awaitable[R]]) -> lis
         try:
             return await work(run)
         except Stuck as stuck:
-            run.check_not_stalled()
+            run.observer.check_not_stalled()
             step = len(run.activities)
             message = f"{f'step {step}' if step else 'startup'}, without any fault: {stuck}"
             if stuck.difference.type != "crash":

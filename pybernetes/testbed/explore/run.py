@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
 from pybernetes.client.connection import Connection, open_connection
 from pybernetes.client.settle import Components, NotSettledError
-from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
@@ -22,7 +22,6 @@ from ..core.requests import Request
 from ..core.states import Ignores, Key
 from ..launch import Settings, launch
 from ..operator import Command, Operator, OperatorError, OperatorExited, first_of
-from ..settling import components_of
 from ..snapshot import Snapshot
 from .observer import Observer, observing
 from .scenario import AssertedStep, ExploreError, Options, Scenario, Target
@@ -30,7 +29,7 @@ from .tasks import in_background, slowdown
 
 STARTUP = Step("the operator starts")
 LIVENESS_S = 0.1
-"""How often the operator's process is checked, and the first delay of a restart."""
+"""How often an operator that is down is checked, and the first delay of a restart."""
 RESTARTS_MAX = 5
 POLLS = 3
 """An operator that has made a request this often since the last change only polls."""
@@ -40,8 +39,6 @@ ANSWER_S = 5.0
 """The extra time for a cluster that does not settle to say why."""
 MATCH_QUIET_S = 0.15
 """The quiet time where nothing more is expected, as after a step that matches and has no fault."""
-PING_S, STALL_S = 2.0, 5.0
-"""A cluster that responds this late can make correct clients fail, or lose their leadership."""
 ASSERTION_S = 0.5
 """How often a step's assertions are checked; they can be commands, for which there is no event."""
 ASSERTION = ("assertion",)
@@ -101,25 +98,10 @@ class Run:
         self._crash = ""
         self._step_began = 0.0
         self._notes: list[tuple[float, str]] = []
-        self._responded_at, self._silence_s = time.monotonic(), 0.0
 
     @property
     def _settle_s(self) -> float:
         return self._options.settle_s * slowdown()
-
-    async def ping(self) -> None:
-        """Measure, until cancelled, the longest time in which the cluster or we did not run."""
-        while True:
-            await asyncio.sleep(PING_S)
-            await self.observer.current_revision()
-            self._silence_s = max(self._silence_s, time.monotonic() - self._responded_at)
-            self._responded_at = time.monotonic()
-
-    def check_not_stalled(self) -> None:
-        """Raise ClusterError if the machine may be to blame for what went wrong."""
-        stall_s = max(self._silence_s, time.monotonic() - self._responded_at) - PING_S
-        if stall_s > STALL_S:
-            raise ClusterError(f"the cluster of a run did not respond for {stall_s:.0f} s")
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""
@@ -143,6 +125,7 @@ class Run:
     async def supervise(self) -> None:
         """Restart the operator whenever a fault has ended it, as a kubelet would."""
         while not self._crash:
+            await self.operator.ended()
             await asyncio.sleep(LIVENESS_S)
             if not self._is_wanted or self.operator.is_running:
                 continue
@@ -317,11 +300,11 @@ async def running(setting: Setting) -> AsyncIterator[Run]:
                 namespace=setting.options.namespace,
             )
         )
-        components = await components_of(spec, stack)
-        await components.settle(ignore_blocked=True)
+        components = await setting.pool.components(spec)
+        if operator.webhooks:
+            await components.settle(ignore_blocked=True)
         observer = await enter(observing(spec, setting.start, setting.ignores))
         run = Run(setting, spec, connection, components, observer, operator)
         await enter(aclosing(run.steps))
         await enter(in_background(run.supervise()))
-        await enter(in_background(run.ping()))
         yield run

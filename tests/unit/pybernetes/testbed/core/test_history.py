@@ -27,3 +27,13 @@ def test_a_counter_is_periodic_but_a_burst_is_not() -> None:
     assert history.periodic(made, ignores, 1) == ["Widget:status.last*checks"]
     ignores.add("Widget:status.last*checks")
     assert history.progress(made, ignores)[-1] == 0.8
+
+
+def test_only_a_pod_that_still_waits_is_blocked() -> None:
+    key = Key("pods", "Pod", "ns", "a")
+    waits, runs = (
+        Change(0, 0, key, None, {"status": {"containerStatuses": [{"state": state}]}})
+        for state in ({"waiting": {"reason": "InvalidImageName"}}, {"running": {}})
+    )
+    assert [*history.blocked_pods([runs, waits])] == [("InvalidImageName", key)]
+    assert [*history.blocked_pods([waits, runs])] == []
