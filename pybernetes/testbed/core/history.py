@@ -1,5 +1,6 @@
 """The changes of objects during one step, and the pauses between them."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
@@ -9,6 +10,7 @@ from pybernetes.machinery.resource import Json
 
 from .states import Ignores, Key, Path, format_path
 
+_SECOND = re.compile(r'"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"')
 PERIODS_MIN = 4
 """A field that changes after this many pauses of an endless step is periodic."""
 
@@ -32,6 +34,20 @@ class Change:
             for each in (self.old, self.new)
         )
         return was_live and not is_live
+
+    def is_idle(self, ignores: Ignores) -> bool:
+        """Return whether it changes only ignored fields, and times in the status.
+
+        A reconcile that records the second triggers itself only on a machine so slow that it takes
+        a second. With a finer time it always does, which is a bug.
+        """
+        if self.is_derived or not (self.old and self.new):
+            return False
+        old, new = (ignores.fields(self.key, each) for each in (self.old, self.new))
+        return old.keys() == new.keys() and all(
+            path[0] == "status" and all(map(_SECOND.fullmatch, values))
+            for path, values in old.items() ^ new.items()
+        )
 
     def paths(self, ignores: Ignores) -> set[Path]:
         """Return the fields that changed in more than a time or an address."""

@@ -246,6 +246,8 @@ class _Exploration:
             if plan.kind in ("downtime", "late-watch") and tried.step >= plan.first:
                 detail = f"the scenario needs the operator; {detail}" if detail else ""
                 break
+            if tried.previous == tried.step:  # the restart for a stale view has disturbed it
+                continue
             if findings.judged_again(tried, self._baseline.reference, only_objects=True):
                 self._baseline.add(tried.trace)  # it differs without a fault
         self._record(tried, Outcome.NOT_FIRED, detail)

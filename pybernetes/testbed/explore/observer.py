@@ -158,12 +158,13 @@ class Observer:
             old, self._changed[key] = self._changed.get(key, self._start.get(key)), obj
             if is_deleted and key in self._existing:
                 self._deleted.add(key)
-            if old and obj and self._ignores.fields(key, old) == self._ignores.fields(key, obj):
-                return
-        revision, has_owner = event.kv.mod_revision, key in self._derived
-        self.history.append(Change(time.monotonic(), revision, key, old, obj, has_owner))
-        self.changes[key] += 1
-        self.has_changed.set()
+        change = Change(
+            time.monotonic(), event.kv.mod_revision, key, old, obj, key in self._derived
+        )
+        if not change.is_idle(self._ignores):
+            self.history.append(change)
+            self.changes[key] += 1
+            self.has_changed.set()
 
     async def catch_up(self) -> None:
         """Wait until every write before the call has been seen."""

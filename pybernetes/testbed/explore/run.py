@@ -219,7 +219,7 @@ class Run:
                     self._check()
                     is_alive = self.operator.is_running or not self._is_wanted
                     if is_alive and self._is_up.is_set() and not self.observer.has_changed.is_set():
-                        return next(filter(is_compared_write, self._repeated(since)), None)
+                        return self._futile_write(since)
         except TimeoutError:
             why = self.operator.why_busy((began + time.monotonic()) / 2)
             message = f"the operator is not idle after {self._options.settle_s:g} s. {why}"
@@ -254,6 +254,12 @@ class Run:
                 await asyncio.sleep(quiet_s / POLLS)
 
         await first_of(sleeps(), polls())
+
+    def _futile_write(self, since: float) -> Request | None:
+        """Return a repeated write, unless the operator is renewing a time or an ignored field."""
+        if any(e.changed and is_compared_write(e) for e in self.operator.requests_since(since)):
+            return None
+        return next(filter(is_compared_write, self._repeated(since)), None)
 
     def _repeated(self, since: float) -> list[Request]:
         """Return the requests that the operator has made again and again since a time."""

@@ -37,3 +37,9 @@ def test_only_a_pod_that_still_waits_is_blocked() -> None:
     )
     assert [*history.blocked_pods([runs, waits])] == [("InvalidImageName", key)]
     assert [*history.blocked_pods([waits, runs])] == []
+
+
+def test_renewing_a_time_is_idle_unless_that_loops_on_every_machine() -> None:
+    times = ["05Z", "06Z", "06.1Z", "06.2Z"]
+    made = changes({0: {}} | {n: {"at": f"2026-01-02T03:04:{t}"} for n, t in enumerate(times, 1)})
+    assert [each.is_idle(Ignores()) for each in made] == [False, True, False, False]
