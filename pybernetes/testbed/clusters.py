@@ -114,7 +114,7 @@ class ClusterPool:
         self._control.close()
         for worker in self._workers:
             worker.close()
-        for _, held in self._components.values():
+        for _components, held in self._components.values():
             await held.aclose()
         try:
             await asyncio.wait_for(self._server.wait(), STOP_S)
