@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 from ..core.faults import Fault, SetFault
 from ..core.plans import Attempt, Plan
@@ -254,8 +254,8 @@ class _Driver:
         return self._run.violations()
 
     async def _outlast(self, pause_s: float) -> None:
-        if pause_s:
-            with self._slots.lent():
+        if pause_s:  # on a busy machine, more runs would only delay those that have begun
+            with self._slots.lent() if pause_s > slowdown() else nullcontext():
                 await self._run.outlast(pause_s)
 
     def _differences(self) -> list[Difference]:
