@@ -65,12 +65,15 @@ def pauses(times: Sequence[float], least_s: float) -> list[float]:
     return [end - start for start, end in pairwise(sorted(times)) if end - start > least_s]
 
 
-def blocked_pods(changes: Sequence[Change]) -> Iterator[tuple[str, Key]]:
-    """Yield the reason for which a container still waits after some changes, and its pod."""
+def blocked_pods(changes: Sequence[Change]) -> Iterator[tuple[Key, str, str]]:
+    """Yield each pod that still cannot start after some changes, with a reason and a message."""
     for key, pod in {each.key: each.new for each in changes if each.key.resource == "pods"}.items():
-        for status in (pod or {}).get("status", {}).get("containerStatuses", ()):
-            if waiting := status.get("state", {}).get("waiting"):
-                yield waiting.get("reason", ""), key
+        status = (pod or {}).get("status", {})
+        causes = [e for e in status.get("conditions", ()) if e.get("reason") == "Unschedulable"]
+        for containers in ("initContainerStatuses", "containerStatuses"):
+            causes += [each.get("state", {}).get("waiting") for each in status.get(containers, ())]
+        if cause := next(filter(None, causes), None):
+            yield key, cause.get("reason", ""), cause.get("message", "")
 
 
 def periodic(changes: Sequence[Change], ignores: Ignores, pause_s: float) -> list[str]:

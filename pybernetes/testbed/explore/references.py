@@ -165,8 +165,9 @@ class Baseline:
             self.notes[f"Objects keep changing after step {step}, so it has no clear end."] = None
         else:
             self._pauses[step].append(history.pauses(times, quiet_s))
-        for reason, pod in history.blocked_pods(run.observer.history):
-            self.blocked.setdefault(reason, f"After step {step}, {pod} cannot start: {reason}.")
+        for pod, reason, message in history.blocked_pods(run.observer.history):
+            remark = f"After step {step}, {pod} cannot start: {message or reason}"
+            self.blocked.setdefault(reason, remark)
         if await run.unmet():
             self.transient.add(step)
 

@@ -1,6 +1,8 @@
 from itertools import pairwise
 from typing import Any
 
+import pytest
+
 from pybernetes.testbed.core import history
 from pybernetes.testbed.core.history import Change
 from pybernetes.testbed.core.states import Ignores, Key
@@ -29,13 +31,28 @@ def test_a_counter_is_periodic_but_a_burst_is_not() -> None:
     assert history.progress(made, ignores)[-1] == 0.8
 
 
-def test_only_a_pod_that_still_waits_is_blocked() -> None:
+def waiting(reason):
+    return [{"state": {"waiting": {"reason": reason, "message": "why"}}}]
+
+
+BLOCKED = {
+    "InvalidImageName": {"containerStatuses": waiting("InvalidImageName")},
+    "CreateContainerConfigError": {
+        "initContainerStatuses": waiting("CreateContainerConfigError"),
+        "containerStatuses": waiting("PodInitializing"),
+    },
+    "Unschedulable": {"conditions": [{"reason": "Unschedulable", "message": "why"}]},
+}
+
+
+@pytest.mark.parametrize("reason", BLOCKED)
+def test_only_a_pod_that_still_waits_is_blocked(reason: str) -> None:
     key = Key("pods", "Pod", "ns", "a")
     waits, runs = (
-        Change(0, 0, key, None, {"status": {"containerStatuses": [{"state": state}]}})
-        for state in ({"waiting": {"reason": "InvalidImageName"}}, {"running": {}})
+        Change(0, 0, key, None, {"status": status})
+        for status in (BLOCKED[reason], {"containerStatuses": [{"state": {"running": {}}}]})
     )
-    assert [*history.blocked_pods([runs, waits])] == [("InvalidImageName", key)]
+    assert [*history.blocked_pods([runs, waits])] == [(key, reason, "why")]
     assert [*history.blocked_pods([waits, runs])] == []
 
 
