@@ -14,6 +14,7 @@ pool. When the sockets close, as they do when the parent is killed, the workers 
 and the server removes their files.
 
 Fake pods skip the delays of their probes here, so they are Ready once the cluster has settled.
+Their hostPath volumes are not created on the host, which would need root and outlast the cluster.
 """
 
 import asyncio

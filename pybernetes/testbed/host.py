@@ -69,9 +69,9 @@ class Running:
 class Host:
     """The clusters in one directory. Call `close` after releasing all of them."""
 
-    def __init__(self, directory: Path, *, skip_probe_delays: bool = False) -> None:
+    def __init__(self, directory: Path, fake_node_flags: tuple[str, ...] = ()) -> None:
         self._directory = directory
-        self._fake_flags = ("--skip-probe-delays",) if skip_probe_delays else ()
+        self._fake_flags = fake_node_flags
         self._numbers = count(1)
         self._spare: Running | None = None
 

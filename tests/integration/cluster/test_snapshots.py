@@ -252,6 +252,19 @@ async def test_the_pods_of_a_pool_skip_probe_delays_but_follow_rules(pyb_factory
     assert ready == {"copied", "new"}
 
 
+async def test_the_pods_of_a_pool_create_no_path_on_the_host(tmp_path: Path) -> None:
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    pod = {
+        "containers": [{"name": "app", "image": "app", "volumeMounts": mounts}],
+        "volumes": [{"name": "data", "hostPath": {"path": str(tmp_path / "var" / "data")}}],
+    }
+    async with ClusterPool() as pool, pool.fresh() as spec, connect(spec.kubeconfig) as client:
+        await client.create(Pod, {"metadata": {"name": "a"}, "spec": pod}, "default")
+        await settling.settle(spec)
+        assert (await client.get(Pod, "a", "default")).status.phase == "Running"
+    assert list(tmp_path.iterdir()) == []
+
+
 async def test_a_pool_runs_copies_at_once_and_leaves_no_files(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     async with ClusterPool() as pool:
