@@ -33,6 +33,8 @@ def test_quota_is_not_exceeded_by_concurrent_writes_to_two_servers(
     _, created = pair[0].request("POST", QUOTAS, {**quota, "spec": {"hard": hard}})
     with_status = {**created, "status": {"hard": hard, "used": {"configmaps": "0"}}}
     assert pair[1].request("PUT", f"{QUOTAS}/small/status", with_status)[0] == 200
+    for server in pair:  # a consistent read: the server's cache has the quota's status
+        assert server.request("GET", QUOTAS)[1]["items"][0]["status"]["hard"] == hard
 
     def fill(number: int) -> Counter[int]:
         tree = {"apiVersion": "v1", "kind": "ConfigMap"}
