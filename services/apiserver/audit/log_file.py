@@ -9,6 +9,7 @@ import gzip
 import os
 import shutil
 import sys
+import time
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -22,6 +23,8 @@ from pybernetes.machinery.resource import Json
 
 STAMP: Final = "%Y-%m-%dT%H-%M-%S"
 MEGABYTE: Final = 1 << 20
+LOCK_WAIT_S: Final = 1.0
+LOCK_POLL_S: Final = 0.0001
 
 log = get_logger("audit")
 
@@ -29,7 +32,9 @@ log = get_logger("audit")
 class LogFile:
     """Writes audit events synchronously, before the request continues.
 
-    The API server's workers share the file: each locks it to write or rotate it.
+    The API server's workers share the file: each locks it to write or rotate it. A worker can hang
+    with the lock, and the first worker must keep running to replace it. So after `LOCK_WAIT_S` the
+    others append without the lock, and do not rotate, until it is free again.
     """
 
     def __init__(
@@ -51,6 +56,8 @@ class LogFile:
         self._compresses = compresses
         self._file: IO[bytes] = sys.stdout.buffer if path == "-" else self._open()
         self._rotates = path != "-" and bytes_max > 0
+        self._deadline_s: float | None = None
+        """When to stop waiting for the lock; kept until this worker gets it."""
 
     def write(self, events: Sequence[Json]) -> None:
         """Append events. On a disk error they are dropped and the error is logged."""
@@ -78,17 +85,40 @@ class LogFile:
 
     def _write_rotating(self, data: bytes) -> None:
         while True:
-            fcntl.flock(self._file, fcntl.LOCK_EX)
+            is_locked = self._lock()
             try:
-                opened = os.fstat(self._file.fileno())
-                if self._path.exists() and os.path.samestat(opened, self._path.stat()):
-                    if not opened.st_size or opened.st_size + len(data) <= self._bytes_max:
-                        return self._append(data)
-                    self._rotate()
+                if self._is_current():
+                    size = os.fstat(self._file.fileno()).st_size
+                    if is_locked and size and size + len(data) > self._bytes_max:
+                        self._rotate()
+                    else:
+                        self._append(data)
+                        if is_locked or self._is_current():  # else it may have missed a rotation
+                            return
             finally:
                 fcntl.flock(self._file, fcntl.LOCK_UN)
             rotated, self._file = self._file, self._open()
             rotated.close()
+
+    def _lock(self) -> bool:
+        """Lock the file; return False if it has been rotated, or if the lock's holder hangs."""
+        while True:
+            try:
+                fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                self._deadline_s = self._deadline_s or time.monotonic() + LOCK_WAIT_S
+                if time.monotonic() > self._deadline_s or not self._is_current():
+                    return False
+                time.sleep(LOCK_POLL_S)  # flock has no timeout
+            else:
+                self._deadline_s = None
+                return True
+
+    def _is_current(self) -> bool:
+        try:
+            return os.path.samestat(os.fstat(self._file.fileno()), self._path.stat())
+        except FileNotFoundError:
+            return False
 
     def _rotate(self) -> None:
         now = self._clock.now()

@@ -1,5 +1,6 @@
 """Rotation and retention of the audit log."""
 
+import fcntl
 import gzip
 from datetime import timedelta
 from pathlib import Path
@@ -53,3 +54,25 @@ async def test_reopened_log_is_appended_to(tmp_path: Path) -> None:
         log.write([{"event": 0}])
         await log.close()
     assert (tmp_path / "logs" / "audit.log").read_text().count("\n") == 2
+
+
+async def test_a_writer_that_hangs_with_the_lock_only_delays_rotation(tmp_path: Path) -> None:
+    log, path = log_file(tmp_path, FakeClock()), tmp_path / "logs" / "audit.log"
+    with path.open() as hung:
+        fcntl.flock(hung, fcntl.LOCK_EX)
+        for number in range(3):
+            log.write([{"event": number}])
+    log.write([{"event": 3}])
+    await log.close()
+    logs = [(path.parent / name).read_text() for name in files(tmp_path)]
+    assert logs == ['{"event":0}\n{"event":1}\n{"event":2}\n', '{"event":3}\n']
+
+
+async def test_a_writer_that_hangs_while_rotating_blocks_nobody(tmp_path: Path) -> None:
+    log, path = log_file(tmp_path, FakeClock()), tmp_path / "logs" / "audit.log"
+    with path.open() as hung:
+        fcntl.flock(hung, fcntl.LOCK_EX)
+        rotated = path.rename(path.with_suffix(".old"))
+        log.write([{"event": 0}])
+    await log.close()
+    assert (rotated.read_text(), path.read_text()) == ("", '{"event":0}\n')
