@@ -16,7 +16,7 @@ import pytest
 
 from pybernetes import own_process
 from pybernetes.component import crashes
-from pybernetes.component.descriptors import raise_descriptor_limit
+from pybernetes.linux.descriptors import raise_descriptor_limit
 from tests.support.requirements import SKIP_PREFIX, remedy, require
 from tests.support.suite.event_loop import new_uvloop
 

@@ -20,7 +20,7 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.request import urlopen
 
-from pybernetes.machinery.platforms import go_architecture
+from pybernetes.formats.platforms import go_architecture
 
 VERSIONS = {"kubectl": "1.36.3", "helm": "4.2.3"}
 RELEASES = {

@@ -35,7 +35,7 @@ MODULES = {
     "pybernetes.pytest": r"__all__",
     "pybernetes.scheduling": r"__all__",
     "pybernetes.client.settle": r"components|Components|NotSettledError",
-    "pybernetes.component.rpc_channel": r"dial",
+    "pybernetes.component.rpc_channel": r"__all__",
     "pybernetes.machinery.errors": r"[A-Z][a-z]\w+",
 }
 """The public names of each module: its `__all__`, or the names defined in it that match the

@@ -8,7 +8,7 @@ Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go
 from functools import cache
 from typing import Any, Final
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from .environment import Environment, Program
 from .errors import CompileError, EvaluationError

@@ -8,7 +8,8 @@ preserved: comparing an integer from a schema costs nothing.
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from ..machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from .overloads import TRAVERSAL, UNKNOWN, Estimate, Overload, Size, bounded
 from .tree import (
     Bind,

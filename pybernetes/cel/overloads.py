@@ -18,7 +18,8 @@ from dataclasses import field
 from math import ceil
 from typing import Any, Final, NamedTuple, Protocol
 
-from ..machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from .types import CelType
 
 UNBOUNDED: Final = (1 << 64) - 1

@@ -1,6 +1,7 @@
 """Regular expressions in CEL, matched in time linear in the input."""
 
-from ..machinery import regexps
+from pybernetes.formats import regexps
+
 from .errors import EvaluationError
 
 

@@ -5,7 +5,8 @@
 
 from typing import Any
 
-from ..machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from .overloads import Overload
 from .types import ERROR, CelType
 

@@ -6,7 +6,7 @@ Two types are equal if kind, name and parameters are; fields and sizes do not co
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from ..machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 class Field(NamedTuple):

@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any, Final
 
-from ..machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from . import types
 from .types import CelType
 

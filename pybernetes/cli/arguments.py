@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
+from pybernetes.component.rpc.transports import VARIABLE, Pair, chosen_pair
 
 T = TypeVar("T")
 

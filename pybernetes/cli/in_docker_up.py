@@ -25,7 +25,7 @@ from pybernetes.cluster.spec import (
     ClusterSpec,
 )
 from pybernetes.cluster.validation import validate
-from pybernetes.machinery import ingress_ports
+from pybernetes.contracts import ingress_ports
 from pybernetes.operations import external_etcd
 from pybernetes.operations.backup import locations
 from pybernetes.operations.in_docker import engine, image, ports, tunnel

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.spec import CONTEXT, ClusterError, ClusterSpec
-from pybernetes.component.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file
 from pybernetes.operations.machines import local
 from pybernetes.operations.systemd import service, unit
 from pybernetes.operations.up import bring_up, require_spare_member

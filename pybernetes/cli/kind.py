@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 
 from pybernetes.cluster import data_dirs, kubeconfig, preflight, rootless, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
-from pybernetes.component.rpc_pair import VARIABLE, Pair
+from pybernetes.component.rpc.transports import VARIABLE, Pair
 from pybernetes.machinery import durations, releases
 from pybernetes.operations import status
 from pybernetes.operations.kind import kubeconfigs, sudo
@@ -370,7 +370,7 @@ def _version(arguments: Arguments) -> None:
 
 def _version_line() -> str:
     from pybernetes import __version__
-    from pybernetes.machinery.platforms import go_architecture
+    from pybernetes.formats.platforms import go_architecture
 
     return (
         f"kind v{KIND_VERSION} pybernetes-{__version__} linux/{go_architecture(platform.machine())}"

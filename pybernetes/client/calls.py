@@ -19,11 +19,11 @@ from typing import Final, Protocol, TypeVar
 import grpc
 import orjson
 
-from pybernetes.component.rpc_channel import fail_over
+from pybernetes.component.rpc.channel import fail_over
 from pybernetes.machinery import errors
-from pybernetes.machinery.backoff import delay_s
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.backoff import delay_s
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 
 from . import kubeconfig as kubeconfigs
 from .objects import TIMEOUT_S, ObjectsClient

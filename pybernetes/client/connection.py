@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 
-from pybernetes.component.rpc_channel import dial
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.component.rpc.channel import dial
+from pybernetes.primitives.dataclass import dataclass
 
 from . import kubeconfig as kubeconfigs
 from .connect import FIELD_MANAGER

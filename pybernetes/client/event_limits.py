@@ -9,7 +9,7 @@ from dataclasses import field
 from datetime import datetime, timedelta
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 MESSAGES_MAX: Final = 10
 """After this many different messages with one reason, further events are aggregated into one."""

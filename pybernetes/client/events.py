@@ -19,9 +19,9 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors, timestamps
-from pybernetes.machinery.backoff import delay_s
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.backoff import delay_s
+from pybernetes.primitives.dataclass import dataclass
 
 from .event_limits import EventAggregator, SpamFilter
 from .kinds import Kind

@@ -15,7 +15,7 @@ from typing import Any, Generic
 
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors, releases
-from pybernetes.machinery.backoff import delay_s
+from pybernetes.primitives.backoff import delay_s
 
 from .kinds import Key, Kind, T, key_of
 from .objects import Listed, ObjectsClient

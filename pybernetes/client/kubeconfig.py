@@ -13,10 +13,10 @@ from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
 from pybernetes.component import yaml_text
-from pybernetes.component.files import replace_file
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery import yaml_values
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import yaml_values
+from pybernetes.linux.files import replace_file
+from pybernetes.primitives.dataclass import dataclass
 
 from .tokens import Token
 

@@ -3,7 +3,7 @@ response.
 """
 
 from pybernetes.api.authorization_v1 import SubjectAccessReview
-from pybernetes.component.rpc_server import Context, peer_identity
+from pybernetes.component.rpc.server import Context, peer_identity
 from pybernetes.machinery.errors import Forbidden
 
 from .callers import ADMINISTRATORS, AUTHENTICATED

@@ -17,8 +17,8 @@ from typing import Any, Generic
 import msgspec
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as pb
 
 from .calls import LIST_PAGE, ref

@@ -13,9 +13,9 @@ from typing import Self
 import grpc
 import orjson
 
-from pybernetes.component.progress import Progress
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.component.rpc.progress import Progress
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as pb
 
 from .calls import Calls, Fence, ref

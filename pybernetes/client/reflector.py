@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Generic
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .kinds import Key, T, key_of
 from .objects import Event, Listed

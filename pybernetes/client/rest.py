@@ -17,8 +17,8 @@ import orjson
 from pybernetes.component.tls import client_ssl_context
 from pybernetes.component.trust import client_context
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.key_pairs import ReloadingContext
 
 from .kubeconfig import Access

@@ -23,9 +23,9 @@ from typing import Any
 
 import grpc
 
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.progress import v1_pb2 as pb
 from pybernetes.rpc.progress import v1_pb2_grpc as pb_grpc
 from pybernetes.transport.tasks import TaskGroup

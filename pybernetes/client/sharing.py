@@ -13,7 +13,7 @@ from typing import Any, Final, Generic, TypedDict, get_args, get_origin
 import msgspec
 from msgspec.structs import force_setattr
 
-from pybernetes.machinery.memo import intern
+from pybernetes.primitives.memo import intern
 
 from .kinds import T
 

@@ -7,7 +7,7 @@ from typing import Any
 import orjson
 
 from pybernetes.component.supervision import Supervised
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .plan import Process
 

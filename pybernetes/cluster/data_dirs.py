@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import run_dir
 from .spec import CLUSTERS, CONTEXT, ISOLATED, ClusterError, ClusterSpec, load

@@ -7,7 +7,7 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, Restriction
 
 from . import data_dirs, networks

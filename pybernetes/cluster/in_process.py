@@ -29,7 +29,7 @@ from pybernetes.component import config as configuration
 from pybernetes.component import logs
 from pybernetes.component.clock import SystemClock, cluster_clock, use_cluster_clock
 from pybernetes.component.run import Service, serve
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 from pybernetes.transport.log import write_to

@@ -10,10 +10,10 @@ from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from pybernetes.component.files import replace_file
-from pybernetes.machinery import yaml_values
+from pybernetes.contracts.signers import PROXY_HOSTS, PROXY_USER
+from pybernetes.formats import yaml_values
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
 from .pki import phases, rotation_state
 from .spec import ClusterSpec

@@ -12,10 +12,10 @@ import orjson
 
 from pybernetes.component import code_version
 from pybernetes.component.config import environment_prefix, variable_of
-from pybernetes.component.files import replace_file
-from pybernetes.component.pids import read_proc_file, start_time
-from pybernetes.component.rpc_pair import VARIABLE
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.component.rpc.transports import VARIABLE
+from pybernetes.linux.files import replace_file
+from pybernetes.linux.pids import read_proc_file, start_time
+from pybernetes.primitives.dataclass import dataclass
 
 from .plan import processes
 from .programs import MODULES

@@ -2,7 +2,7 @@
 
 import socket
 
-from pybernetes.component.rpc_pair import Pair, chosen_pair
+from pybernetes.component.rpc.transports import Pair, chosen_pair
 
 from .plan import Process
 from .spec import LOOPBACK, ClusterError

@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.component.netlink import RT_TABLE_MAIN, Netlink
+from pybernetes.linux.netlink import RT_TABLE_MAIN, Netlink
 
 from .spec import ClusterError, ClusterSpec
 

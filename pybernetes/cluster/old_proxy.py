@@ -9,9 +9,9 @@ import socket
 import struct
 from typing import Final
 
-from pybernetes.component.files import socket_address
-from pybernetes.component.pids import thread_states
 from pybernetes.component.supervision import CHECK_INTERVAL_S, HUNG_IDLE_CHECKS
+from pybernetes.linux.files import socket_address
+from pybernetes.linux.pids import thread_states
 
 from . import run_dir
 from .plan import HANDOVER_SOCKET

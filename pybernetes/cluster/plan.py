@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from pybernetes.machinery import metrics_targets
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.metrics_targets import Target
-from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
+from pybernetes.contracts import metrics_targets
+from pybernetes.contracts.metrics_targets import Target
+from pybernetes.contracts.signers import PROXY_HOSTS, PROXY_USER
+from pybernetes.primitives.dataclass import dataclass
 
 from .spec import LOOPBACK, ClusterSpec
 

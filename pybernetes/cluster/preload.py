@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from pybernetes import transport
-from pybernetes.component.rpc_pair import Pair, chosen_pair
+from pybernetes.component.rpc.transports import Pair, chosen_pair
 
 from . import programs
 

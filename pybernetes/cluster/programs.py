@@ -11,7 +11,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from pybernetes.component.process_title import set_process_title
+from pybernetes.linux.process_title import set_process_title
 
 from .log_file import LogFile, last_line
 

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Interface
 
-from pybernetes.component.files import replace_file
-from pybernetes.component.process_title import set_process_title
-from pybernetes.component.rootless_network import FAILURE, SOCKET, failure
+from pybernetes.linux.files import replace_file
+from pybernetes.linux.process_title import set_process_title
+from pybernetes.linux.rootless_network import FAILURE, SOCKET, failure
 
 from . import forks, programs, run_dir
 from .plan import NETWORK

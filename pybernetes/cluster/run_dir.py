@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
-from pybernetes.component.pids import pidfd_open, read_proc_file, start_time
+from pybernetes.linux.pids import pidfd_open, read_proc_file, start_time
 
 from .spec import ClusterError
 

@@ -8,9 +8,9 @@ from dataclasses import asdict, field, fields, replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery import durations, releases
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 FORMAT = 1
 """Version of cluster.json."""

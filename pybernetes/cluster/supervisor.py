@@ -24,9 +24,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from pybernetes.component import crashes, unused_memory
-from pybernetes.component.pids import pidfd_open, thread_states
+from pybernetes.component import crashes
 from pybernetes.component.supervision import CHECK_INTERVAL_S
+from pybernetes.linux import unused_memory
+from pybernetes.linux.pids import pidfd_open, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 

@@ -4,8 +4,9 @@ import ipaddress
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from pybernetes.component.rpc_pair import Pair
-from pybernetes.machinery import ingress_ports, names, releases
+from pybernetes.component.rpc.transports import Pair
+from pybernetes.contracts import ingress_ports
+from pybernetes.machinery import names, releases
 from pybernetes.services.apiserver.workers.count import WORKERS_MAX
 
 from .spec import IMAGES, ISOLATED, NODES_MAX, ROOTLESS_NETWORKS, ClusterError, ClusterSpec
@@ -82,7 +83,7 @@ def _validate_counts(spec: ClusterSpec) -> None:
 def _validate_node_size(spec: ClusterSpec) -> None:
     if not (spec.node_cpu or spec.node_memory):
         return
-    from pybernetes.machinery import node_size  # imports decimal
+    from pybernetes.contracts import node_size  # imports decimal
 
     with _checking("--node-cpu", spec.node_cpu):
         node_size.cpu_milli(spec.node_cpu)

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.machinery.healthz import format_check, format_checks
+from pybernetes.formats.healthz import format_check, format_checks
 from pybernetes.transport.http.query import Query
 
 from .logs import get_logger

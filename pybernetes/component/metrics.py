@@ -12,7 +12,7 @@ from itertools import accumulate
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
-from pybernetes.machinery.cached import cached_property
+from pybernetes.primitives.cached import cached_property
 
 if TYPE_CHECKING:
     from prometheus_client import ProcessCollector

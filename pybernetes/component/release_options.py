@@ -1,7 +1,7 @@
 """The flags that tell a component which Kubernetes release its API server emulates."""
 
 from pybernetes.machinery import releases
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .config import ConfigError, option
 

@@ -13,13 +13,14 @@ from typing import TypeVar
 import uvloop
 
 from pybernetes import own_process
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux import unused_memory
+from pybernetes.linux.descriptors import raise_descriptor_limit
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation
 from pybernetes.transport.tasks import TaskGroup
 
 from . import config as configuration
-from . import crashes, logs, unused_memory
-from .descriptors import raise_descriptor_limit
+from . import crashes, logs
 
 C = TypeVar("C")
 

@@ -1,6 +1,6 @@
 """When a supervised process counts as hung, and when it is restarted. Pure."""
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 BACKOFF_FIRST_S = 0.1
 BACKOFF_MAX_S = 5.0

@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable, Iterator
 from time import monotonic
 from typing import Generic, TypeVar
 
-from pybernetes.machinery.backoff import delay_s
+from pybernetes.primitives.backoff import delay_s
 
 from . import timers
 from .metrics import Histogram

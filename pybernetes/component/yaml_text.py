@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 
 
 def read(file: Path, *, strict: bool = True) -> Any:

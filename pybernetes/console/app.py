@@ -15,8 +15,8 @@ import uvloop
 from pybernetes.client.connection import Connection, connection_to, open_connection
 from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.diagnosis.evidence import Addresses
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from . import live, terminal

@@ -7,8 +7,8 @@ its whole value whenever that may have changed: `page.py` paces it and drops rep
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from typing import Any
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from . import actions, drain, editing, lists, live_views, logs, objects
 from .cluster import Cluster

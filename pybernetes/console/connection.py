@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 from pybernetes.client.rest import Rest
-from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.errors import (
     ApiError,
     Forbidden,
@@ -15,6 +14,7 @@ from pybernetes.machinery.errors import (
     Unauthorized,
     Unavailable,
 )
+from pybernetes.primitives.backoff import doubled_s
 
 from .changes import Changes
 

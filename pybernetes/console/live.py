@@ -15,9 +15,9 @@ from pybernetes.diagnosis.core import gateway_objects
 from pybernetes.diagnosis.core.findings import Finding
 from pybernetes.diagnosis.core.snapshot import KINDS
 from pybernetes.diagnosis.evidence import Addresses
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from .changes import Changes

@@ -8,8 +8,8 @@ from typing import Any, Generic, TypeVar
 
 from pybernetes.client.rest import Rest, path_of
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Gone, MethodNotAllowed, NotFound
+from pybernetes.primitives.dataclass import dataclass
 
 from .changes import Changes
 from .connection import ConnectionState

@@ -15,7 +15,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.calls import api_error
 from pybernetes.client.kubeconfig import Access
 from pybernetes.client.rest import Rest, path_of
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
 from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest

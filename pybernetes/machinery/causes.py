@@ -1,6 +1,6 @@
 """Cause: a validation error in one field of an object."""
 
-from .dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,8 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/fields/selector.go.
 
 from collections.abc import Callable
 
-from .dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from .errors import BadRequest
 
 _ESCAPES = {"\\": "\\", ",": ",", "=": "="}

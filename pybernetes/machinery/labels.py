@@ -7,8 +7,9 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from pybernetes.primitives.dataclass import dataclass
+
 from . import names
-from .dataclass import dataclass
 from .errors import BadRequest
 
 _TOKEN = re.compile(r"\s*(?:(?P<symbol>!=|==|=|!|,|\(|\)|>|<)|(?P<word>[^\s!=,()<>]+))")

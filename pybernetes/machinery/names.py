@@ -7,7 +7,7 @@ staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.
 import re
 from functools import cache
 
-from .memo import memoized
+from pybernetes.primitives.memo import memoized
 
 DNS1123_LABEL_LENGTH_MAX = 63
 DNS1123_SUBDOMAIN_LENGTH_MAX = 253

@@ -6,7 +6,7 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/resource/quantity.go.
 import re
 from decimal import ROUND_CEILING, ROUND_FLOOR, Context, Decimal
 
-from .memo import memoized
+from pybernetes.primitives.memo import memoized
 
 _BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 _DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}

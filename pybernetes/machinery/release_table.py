@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from .dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 PATH = Path(__file__).with_name("releases.toml")
 

@@ -7,8 +7,8 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from .cached import cached_property
-from .dataclass import dataclass
+from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.dataclass import dataclass
 
 if TYPE_CHECKING:
     from .release_table import Feature, Table

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from .dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 Json = dict[str, Any]
 """An object as its JSON tree, unknown fields included."""

@@ -14,8 +14,8 @@ from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import CA_NAMES, CROSS_SIGNED, ROTATION, SIGNING_KEY
 from pybernetes.cluster.spec import EXTERNAL_ETCD, RELEASE, ClusterError, ClusterSpec
 from pybernetes.component.config import environment_prefix
-from pybernetes.component.files import replace_file
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux.files import replace_file
+from pybernetes.primitives.dataclass import dataclass
 
 WORKER_SETTINGS = (
     *("pod_cidr", "service_cidr", "cluster_domain", "context", "certificate_lifetime", "images"),

@@ -8,7 +8,7 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
 from pybernetes.cluster.spec import LOOPBACK, ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from pybernetes.cluster import forks
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 FLAGS = {"ca.crt": "--etcd-cafile", "client.crt": "--etcd-certfile", "client.key": "--etcd-keyfile"}
 """The flags, by the file name of the copy in the data directory."""

@@ -22,10 +22,10 @@ from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import HEARTBEAT_S
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
+from pybernetes.contracts.signers import PROXY_RENEWAL, PROXY_USER
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.signers import PROXY_RENEWAL, PROXY_USER
 
 TOKEN_TTL: Final = timedelta(days=1)
 TOKEN_ID_CHARACTERS: Final = 6

@@ -12,10 +12,11 @@ from pybernetes.client import KubeconfigError
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.machinery import node_size, quantity
+from pybernetes.contracts import node_size
+from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
+from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import ApiError, NotFound
-from pybernetes.machinery.node_agents import SIZE_NOT_ENFORCED
-from pybernetes.machinery.pod_resources import CPU, MEMORY, Amounts, amounts, requested
+from pybernetes.rules.pod_resources import CPU, MEMORY, Amounts, amounts, requested
 from pybernetes.services.nodeagent.core.node.report import memory_of
 
 PODS_NAMED_MAX = 20

@@ -8,7 +8,7 @@ from pybernetes.cluster.control import Status
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import code_version
-from pybernetes.machinery.ingress_ports import URLS_FILE
+from pybernetes.contracts.ingress_ports import URLS_FILE
 
 RESPONSE_TIMEOUT_S = 5.0
 

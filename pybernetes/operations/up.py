@@ -43,8 +43,8 @@ from pybernetes.cluster.spec import (
 )
 from pybernetes.cluster.validation import validate
 from pybernetes.component import code_version
-from pybernetes.component.process_title import set_process_title
-from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
+from pybernetes.component.rpc.transports import VARIABLE, Pair, chosen_pair
+from pybernetes.linux.process_title import set_process_title
 
 from . import external_etcd, resizing
 from .backup import progress

@@ -8,8 +8,8 @@ from typing import Any
 import orjson
 
 from pybernetes.client.connection import Connection, open_connection
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.accounts import FIELD_MANAGER
 
 READ_S = 300.0

@@ -25,9 +25,10 @@ from pybernetes.cluster.spec import (
 )
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
-from pybernetes.machinery import node_size, releases
-from pybernetes.machinery.cached import cached_property
+from pybernetes.contracts import node_size
+from pybernetes.machinery import releases
 from pybernetes.operations import faults
+from pybernetes.primitives.cached import cached_property
 
 from .background import Background
 

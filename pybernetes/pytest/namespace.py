@@ -17,7 +17,7 @@ import pytest
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.client.raw import JsonPatch
 from pybernetes.client.resources import UnknownResource
-from pybernetes.component import rootless_network
+from pybernetes.linux import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.testbed import accounts

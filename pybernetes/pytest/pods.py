@@ -10,9 +10,10 @@ import orjson
 from pybernetes.api.core_v1 import ConfigMap, ContainerStatus, Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
-from pybernetes.machinery import errors, node_labels
-from pybernetes.machinery.pod_rules import CONFIG_MAP, KEY
+from pybernetes.contracts.pod_rules import CONFIG_MAP, KEY
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import node_labels
 from pybernetes.services.nodeagent.core.simulated.fake import rules_of
 
 from . import waiting

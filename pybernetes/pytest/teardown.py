@@ -9,8 +9,8 @@ from typing import Protocol
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.operator import Operator, first_of
 from pybernetes.testbed.webhooks import ADMISSION, CRDS
 

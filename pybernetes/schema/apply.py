@@ -7,8 +7,8 @@ Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.json_values import equal
+from pybernetes.primitives.dataclass import dataclass
 
 from .fieldsets import (
     LEAF,

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
-from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.cached import cached_property
 
 from .shapes import Shape, ShapedType
 from .types import Checker

@@ -8,9 +8,9 @@ import json
 from collections.abc import Iterable
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 from . import fieldsets
 from .fieldsets import Fields

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 
 import orjson
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 Fields: TypeAlias = dict[str, "Fields"]
 

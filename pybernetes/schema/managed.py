@@ -7,9 +7,9 @@ structured-merge-diff merge/update.go.
 from collections.abc import Callable
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from . import apply, fieldsets
 from .apply import Differences

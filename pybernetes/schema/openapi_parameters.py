@@ -6,7 +6,7 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/types.go (Li
 from collections.abc import Iterator
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .types import Scalar, Type
 

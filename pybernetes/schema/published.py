@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Mapping
 
-from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.cached import cached_property
 
 from .types import Field, Type
 

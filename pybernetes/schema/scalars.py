@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from pybernetes.machinery import durations, quantity, timestamps
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]*")
 

@@ -8,7 +8,7 @@ from dataclasses import field as dataclass_field
 from functools import cache
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import golang
 from .fieldsets import key_step, member_step, value_step

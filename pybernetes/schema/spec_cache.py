@@ -9,7 +9,7 @@ from typing import Final
 import orjson
 
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.trimmed import trimmed
+from pybernetes.primitives.trimmed import trimmed
 
 from .types import Type
 

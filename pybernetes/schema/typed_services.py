@@ -6,7 +6,7 @@ tools/genkube.py writes the .proto files from this table, and the API server dis
 from collections.abc import Iterator
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .scheme import ResourceType, Scheme
 from .types import Type

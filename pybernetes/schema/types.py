@@ -11,9 +11,9 @@ from typing import Any, Final, Literal, Protocol
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-from pybernetes.machinery.cached import cached_property
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.dataclass import dataclass
 
 PACKAGE: Final = "kube."
 _MESSAGES_OF_FILE: Final = 4  # field numbers in descriptor.proto, as source locations use them

@@ -9,9 +9,9 @@ pkg/runtime/types_proto.go.
 
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 from .types import Type
 from .wire_decode import decode, decode_into

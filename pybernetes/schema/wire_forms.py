@@ -11,8 +11,8 @@ from typing import Any, Final
 import orjson
 
 from pybernetes.machinery import durations, timestamps
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 
 from .types import Type
 from .wire_parts import BYTES, WireError, delimited, parts, read_varint, signed, skip, varint

@@ -3,7 +3,7 @@
 import grpc
 import orjson
 
-from pybernetes.component.rpc_server import STATUS_METADATA_KEY
+from pybernetes.component.rpc.server import STATUS_METADATA_KEY
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import ApiError
 

@@ -3,10 +3,10 @@
 from collections.abc import AsyncGenerator
 from typing import Protocol
 
-from pybernetes.machinery import channels
-from pybernetes.machinery.channels import CLOSE, OUTCOME, RESIZE, STDERR, STDIN, STDOUT
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import channels
+from pybernetes.formats.channels import CLOSE, OUTCOME, RESIZE, STDERR, STDIN, STDOUT
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.transport.http.opening import Socket
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import grpc
 
-from pybernetes.machinery import channels
-from pybernetes.machinery.channels import RESIZE, STDERR, STDIN, STDOUT
+from pybernetes.formats import channels
+from pybernetes.formats.channels import RESIZE, STDERR, STDIN, STDOUT
 from pybernetes.machinery.errors import Internal, Timeout
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc

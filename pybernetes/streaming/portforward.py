@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Protocol
 import grpc
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery import channels
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import channels
 from pybernetes.machinery.errors import ApiError, BadRequest, Forbidden
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.transport.http.opening import Opening, Socket

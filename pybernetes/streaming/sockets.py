@@ -9,7 +9,7 @@ import binascii
 from collections.abc import Coroutine
 from typing import Any, Final, Protocol
 
-from pybernetes.machinery.channels import BEARER
+from pybernetes.formats.channels import BEARER
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http.opening import Socket
 from pybernetes.transport.tasks import TaskGroup

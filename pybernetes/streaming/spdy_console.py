@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
 
-from pybernetes.machinery.channels import (
+from pybernetes.formats.channels import (
     CLOSE,
     OUTCOME,
     RESIZE,

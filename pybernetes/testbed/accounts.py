@@ -5,9 +5,9 @@ from typing import Any
 
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.machinery.service_accounts import groups_of, user_of
+from pybernetes.rules.service_accounts import groups_of, user_of
 
 FIELD_MANAGER = "pybernetes-pytest"
 """That of `pyb` and of scenarios, so that a step can apply an object of its snapshot again."""

@@ -15,8 +15,8 @@ import uvloop
 
 from pybernetes.cluster import forks, preload, programs
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component.descriptors import raise_descriptor_limit
 from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
+from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.services.nodeagent.images.folders import remove
 from pybernetes.services.nodeagent.node import private_dirs
 from pybernetes.transport.log import NullOutput, write_to
@@ -24,7 +24,7 @@ from pybernetes.transport.log import NullOutput, write_to
 from .clusters import Channel
 from .host import Host
 
-IMPORTED_LATE = ("cluster.pki.issuer", "machinery.yaml_events", "services.nodeagent.pods.simulator")
+IMPORTED_LATE = ("cluster.pki.issuer", "formats.yaml_events", "services.nodeagent.pods.simulator")
 """What every worker would otherwise import for itself."""
 
 

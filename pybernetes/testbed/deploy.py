@@ -20,9 +20,10 @@ from pybernetes.client.connection import Connection
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.resources import UnknownResource
 from pybernetes.component import yaml_text
-from pybernetes.machinery import pod_configuration, yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import pod_configuration
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError, References
 
 from . import manifests

@@ -7,8 +7,8 @@ from functools import partial
 from pathlib import Path
 
 from pybernetes.client.connection import Connection
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from . import applying, manifests
 from .core.client_configs import CRD

@@ -13,7 +13,7 @@ from pybernetes.cluster import in_process
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.images.folders import remove
 
 from . import snapshot

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from pybernetes.client.connection import Connection
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.ports import free_port
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import accounts
 from .core.faults import Faults

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.resource import Json
 
 Manifest = Mapping[str, Any] | msgspec.Struct | str | PathLike[str]

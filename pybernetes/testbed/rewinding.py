@@ -15,7 +15,7 @@ import orjson
 
 from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import ApiError
 from pybernetes.operations.backup import etcd, stores
 from pybernetes.rpc.etcd import rpc_pb2 as pb

@@ -15,8 +15,8 @@ from pybernetes.cluster import plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.operations.backup import etcd, stores
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.store import backups
 from pybernetes.services.store.core.key_value import KeyValue, key_value
 from pybernetes.services.store.core.mvcc import Mvcc

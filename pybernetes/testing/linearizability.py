@@ -15,7 +15,7 @@ from enum import Enum
 from math import inf
 from typing import Generic, Protocol, TypeVar
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 STEPS_MAX = 500_000
 """A few seconds of search; needing more indicates too many unknown outcomes."""

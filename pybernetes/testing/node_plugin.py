@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 
 import grpc
 
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.rpc.csi import registration_pb2, registration_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]

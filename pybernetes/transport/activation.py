@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from dataclasses import field
 from typing import Any
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 SERVING = "serving"
 NOT_SERVING = "not-serving"

@@ -8,8 +8,9 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.memory_files import path_to
+
 from .log import get_logger
-from .memory_files import path_to
 
 CHECK_S: Final = 1.0
 """The polling interval for a changed bundle; new connections also trigger a check."""

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pybernetes.machinery.memo import BoundedCache
+from pybernetes.primitives.memo import BoundedCache
 
 from .ca_bundles import trust
 from .key_pairs import KeyPair, ReloadingContext, load

@@ -3,7 +3,7 @@
 import ssl
 from collections.abc import Mapping
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from .peer import Peer
 from .subjects import names_of

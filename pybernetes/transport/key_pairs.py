@@ -6,9 +6,10 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux.memory_files import path_to
+
 from .ca_bundles import CaBundle, trust
 from .log import get_logger
-from .memory_files import path_to
 
 _SETTINGS = (
     *("check_hostname", "verify_mode", "verify_flags"),

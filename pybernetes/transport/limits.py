@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .anonymous import ANONYMOUS_IDLE_S
 

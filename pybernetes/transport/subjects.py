@@ -10,8 +10,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 _LENGTH_BYTES_MAX: Final = 4
 

@@ -11,10 +11,10 @@ from pybernetes.component.clock import Clock, SystemClock, cluster_clock
 from pybernetes.component.config import checking
 from pybernetes.component.ids import Ids, SystemIds
 from pybernetes.component.metrics import Metrics
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import Service
 from pybernetes.component.tls import TlsFiles, tls_files
-from pybernetes.machinery import metrics_targets
+from pybernetes.contracts import metrics_targets
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as objects_pb
 from pybernetes.rpc.objects import v1_pb2_grpc as objects_pb_grpc

@@ -8,9 +8,10 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import volumes
 from pybernetes.schema.scheme import ResourceType
 
 from .auth.token_uses import TRACKING

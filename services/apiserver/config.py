@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pybernetes.component.config import check_address, checking, option
+from pybernetes.contracts.metrics_targets import parse as parse_targets
 from pybernetes.machinery import durations, releases
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.metrics_targets import parse as parse_targets
+from pybernetes.primitives.dataclass import dataclass
 
 from .admission.selection import enabled_plugins
 from .core.components import Endpoint, endpoints_of

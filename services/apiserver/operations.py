@@ -8,10 +8,10 @@ from itertools import islice
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import auto_rollback
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import auto_rollback
 from pybernetes.machinery.errors import ApiError, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 from pybernetes.transport.tasks import TaskGroup

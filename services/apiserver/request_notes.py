@@ -10,8 +10,8 @@ from dataclasses import field
 from itertools import chain
 from time import monotonic
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(slots=True)

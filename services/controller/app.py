@@ -10,11 +10,11 @@ from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.progress import Progress, serve_progress
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.progress import Progress, serve_progress
+from pybernetes.component.rpc.server import RpcServer
+from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.component.run import Service
-from pybernetes.component.status_server import StatusServer
 from pybernetes.component.tls import tls_files
 
 from .caches import Caches

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.config import checking, option
 from pybernetes.component.release_options import ReleaseOptions
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import targets
 
 from .core.accounts import ACCOUNTS

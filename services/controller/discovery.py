@@ -7,8 +7,8 @@ from typing import Any, Final
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.dataclass import dataclass
 
 _CRDS: Final = ("apiextensions.k8s.io", "customresourcedefinitions")
 

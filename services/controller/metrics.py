@@ -13,7 +13,7 @@ from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.metrics import labelled
 from pybernetes.component.workqueue_metrics import queue_metrics
-from pybernetes.machinery.node_labels import REGION, ZONE
+from pybernetes.rules.node_labels import REGION, ZONE
 
 from .shell import controllers_of
 

@@ -5,7 +5,7 @@ from typing import Any
 from pybernetes.client.leader import Elected
 from pybernetes.client.list_rights import require_list
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_server import Context, RpcServer
+from pybernetes.component.rpc.server import Context, RpcServer
 from pybernetes.machinery import timestamps
 from pybernetes.rpc.controllers import v1_pb2 as pb
 from pybernetes.rpc.controllers import v1_pb2_grpc as pb_grpc

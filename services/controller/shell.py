@@ -14,9 +14,9 @@ from pybernetes.client.workqueue import WorkQueue
 from pybernetes.client.writes import Writes
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.component.progress import Blocked, Progress
+from pybernetes.component.rpc.progress import Blocked, Progress
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from .core.actions import Action, RecheckAt

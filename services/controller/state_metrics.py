@@ -10,7 +10,7 @@ from typing import Final
 
 from pybernetes.client.leader import Elected
 from pybernetes.component.metrics import CONTENT_TYPE
-from pybernetes.component.progress import Progress
+from pybernetes.component.rpc.progress import Progress
 from pybernetes.machinery.errors import TooManyRequests, Unavailable
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import HttpError, Request

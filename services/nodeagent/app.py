@@ -12,9 +12,9 @@ from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.progress import Progress, serve_progress
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.progress import Progress, serve_progress
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
 from pybernetes.component.run import Service as Running
 

@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 from pybernetes.component import run
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.backoff import doubled_s
+from pybernetes.primitives.backoff import doubled_s
 from pybernetes.transport.tasks import TaskGroup
 
 T = TypeVar("T")

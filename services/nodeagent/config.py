@@ -5,9 +5,9 @@ from pathlib import Path
 
 from pybernetes.component.config import checking, option
 from pybernetes.component.release_options import ReleaseOptions
-from pybernetes.machinery import node_size
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.metrics_targets import parse as parse_targets
+from pybernetes.contracts import node_size
+from pybernetes.contracts.metrics_targets import parse as parse_targets
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import targets
 
 from .core.images import sources

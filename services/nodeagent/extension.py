@@ -5,7 +5,7 @@ from typing import Protocol
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import Informer
-from pybernetes.machinery.host_ports import Claim
+from pybernetes.rules.host_ports import Claim
 
 from .pods.reporter import MirrorReporter
 from .runtime.protocol import LogLine

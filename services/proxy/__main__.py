@@ -4,8 +4,8 @@ import os
 import sys
 
 from pybernetes.component.config import ConfigError, parse
-from pybernetes.component.descriptors import raise_descriptor_limit
 from pybernetes.component.run import run
+from pybernetes.linux.descriptors import raise_descriptor_limit
 
 from . import anyip, machines, policies, routing_rules, snapshot
 from .app import start

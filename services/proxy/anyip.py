@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from ipaddress import IPv4Network
 
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 
 
 def install(service_cidr: str) -> None:

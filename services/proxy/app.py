@@ -13,13 +13,13 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.logs import get_logger
-from pybernetes.component.progress import Progress, serve_progress
-from pybernetes.component.rootless_network import RootlessNetwork
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.progress import Progress, serve_progress
+from pybernetes.component.rpc.server import RpcServer
+from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.component.run import Service
-from pybernetes.component.status_server import StatusServer
 from pybernetes.component.tls import tls_files
+from pybernetes.linux.rootless_network import RootlessNetwork
 
 from . import anyip, routing_rules
 from .bound import Bound

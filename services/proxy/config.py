@@ -7,8 +7,8 @@ from pathlib import Path
 
 from pybernetes.component.config import ConfigError, checking, option, overlaid
 from pybernetes.component.release_options import ReleaseOptions
-from pybernetes.machinery import ingress_ports
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import ingress_ports
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import targets
 
 from .core.service_routes import Networks

@@ -16,7 +16,7 @@ from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.dns_names import COREDNS_CONFIG_MAPS
+from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
 
 from .config import Config
 from .core.answers import decide

@@ -12,8 +12,8 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
-from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FILTER, Restriction
 from pybernetes.transport.tasks import TaskGroup
 

@@ -14,9 +14,9 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import key_of
 from pybernetes.component.logs import get_logger
-from pybernetes.component.progress import Progress
-from pybernetes.machinery import host_ports
-from pybernetes.machinery.node_labels import SIMULATED, ZONE
+from pybernetes.component.rpc.progress import Progress
+from pybernetes.rules import host_ports
+from pybernetes.rules.node_labels import SIMULATED, ZONE
 
 from . import snapshot
 from .core import host_address

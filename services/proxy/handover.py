@@ -21,8 +21,8 @@ from typing import Final
 
 import msgspec
 
-from pybernetes.component.files import socket_address
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.files import socket_address
 from pybernetes.transport import activation
 from pybernetes.transport.tasks import TaskGroup
 

@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import Final
 
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_server import RpcServer
-from pybernetes.component.status_server import StatusServer
+from pybernetes.component.rpc.server import RpcServer
+from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.transport.tasks import TaskGroup
 
 from . import handover

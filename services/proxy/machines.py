@@ -13,7 +13,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.component.logs import get_logger
-from pybernetes.component.netlink import Netlink, NextHop
+from pybernetes.linux.netlink import Netlink, NextHop
 from pybernetes.transport.tasks import TaskGroup
 
 from .client_addresses import ClientAddresses

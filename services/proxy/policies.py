@@ -10,7 +10,7 @@ from pybernetes.api.networking_v1 import NetworkPolicy
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery import policy_table
+from pybernetes.contracts import policy_table
 
 from .config import Config, has_host_bridge
 from .listeners import Listeners

@@ -19,8 +19,8 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Final
 
-from pybernetes.component import netlink
-from pybernetes.component.netlink import (
+from pybernetes.linux import netlink
+from pybernetes.linux.netlink import (
     RTA_TABLE,
     RTMSG,
     Netlink,

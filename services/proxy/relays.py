@@ -12,7 +12,7 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informers
 from pybernetes.client.kinds import key_of
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 
 from .config import Config, cluster_networks, serves_ingress
 from .core import machines

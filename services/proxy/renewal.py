@@ -12,10 +12,11 @@ from pybernetes.client import kubeconfig as kubeconfigs
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.signing_requests import ByClient, Refused
 from pybernetes.component.clock import Clock
-from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery import signers, timestamps
+from pybernetes.contracts import signers
+from pybernetes.linux.files import replace_file
+from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.subjects import names_of, validity_of

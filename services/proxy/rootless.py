@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rootless_network import (
+from pybernetes.linux.rootless_network import (
     NODE_HOST_NUMBER,
     SOCKETS_MAX,
     RootlessNetwork,

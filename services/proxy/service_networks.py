@@ -13,7 +13,7 @@ from pybernetes.api.networking_v1 import ServiceCIDR
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.component.logs import get_logger
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 
 from .core.service_routes import SPECIAL, Networks
 from .firewall import Firewall

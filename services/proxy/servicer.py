@@ -2,7 +2,7 @@
 
 from pybernetes.client.list_rights import require_list
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_server import Context, RpcServer
+from pybernetes.component.rpc.server import Context, RpcServer
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.routes import v1_pb2 as pb
 from pybernetes.rpc.routes import v1_pb2_grpc as pb_grpc

@@ -11,9 +11,9 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import Final
 
-from pybernetes.component import netlink
-from pybernetes.component.netlink import Netlink, attribute, attributes_in
-from pybernetes.component.underlay import VXLAN_OVERHEAD_BYTES, underlay_of
+from pybernetes.linux import netlink
+from pybernetes.linux.netlink import Netlink, attribute, attributes_in
+from pybernetes.linux.underlay import VXLAN_OVERHEAD_BYTES, underlay_of
 
 from .core import firewall
 from .core.machines import TunnelEnd

@@ -21,8 +21,8 @@ from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.component.trust import client_context
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from .core import extenders as core

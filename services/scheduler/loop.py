@@ -17,7 +17,7 @@ from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.client.informer import Informers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.component.progress import Progress
+from pybernetes.component.rpc.progress import Progress
 from pybernetes.transport.tasks import TaskGroup
 
 from .bind.cycle import BindingCycle

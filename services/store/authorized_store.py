@@ -8,8 +8,8 @@ from typing import Any
 
 import grpc
 
-from pybernetes.component.rpc_server import peer_identity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.component.rpc.server import peer_identity
+from pybernetes.primitives.dataclass import dataclass
 
 from .core.auth import Auth
 from .core.authorise import Caller

@@ -12,7 +12,7 @@ from hashlib import sha256
 from io import BufferedReader
 from pathlib import Path
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .bootstrap import cluster_id, initial_members
 from .core import snapshot

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .config import Config
 from .core.members import Member, Members, address

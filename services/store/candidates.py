@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from copy import copy
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from pybernetes.component.config import option
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .core.check import REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX, Limits
 from .core.compaction import Compaction, compaction

@@ -16,7 +16,7 @@ from threading import Thread as OsThread
 from typing import Protocol, TypeVar, cast
 
 from pybernetes.component.crashes import Fatal
-from pybernetes.component.files import sync_directory
+from pybernetes.linux.files import sync_directory
 
 from .space import Space
 

@@ -1,6 +1,6 @@
 """Limits on the length of the Raft log and the chunk size of snapshot transfers."""
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,8 +5,8 @@ from math import isfinite
 from typing import TYPE_CHECKING
 
 from pybernetes.component.metrics import counter, gauge, histogram, labelled
-from pybernetes.component.rpc_metrics import call_metrics
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.metrics import call_metrics
+from pybernetes.component.rpc.server import RpcServer
 
 from .core.alarms import RaisedAlarm
 from .raft.journal import Journal

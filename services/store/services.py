@@ -3,7 +3,7 @@
 import random
 from typing import Any
 
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.rpc.etcd import (
     election_pb2_grpc,
     lock_pb2_grpc,

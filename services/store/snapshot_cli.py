@@ -13,7 +13,7 @@ from typing import BinaryIO
 import grpc
 
 from pybernetes.component.config import check_address
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles, tls_files
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc

@@ -10,7 +10,7 @@ from pathlib import Path
 from threading import Lock
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .core import snapshot
 from .core.snapshot import CorruptSnapshot, Head

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import NoReturn
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from .core.alarms import grows

@@ -14,7 +14,7 @@ from pathlib import Path
 from struct import Struct
 from typing import NoReturn
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .disk import DAMAGE_ADVICE, Disk, DiskFailed, File
 from .limits import LOG_LIMITS

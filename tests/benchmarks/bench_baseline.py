@@ -34,7 +34,7 @@ from controller_load import SETTLE_S, create_namespaces, delete_namespaces
 
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import plan, run_dir
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import client_ssl_context
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, run, running

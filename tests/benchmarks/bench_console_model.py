@@ -18,7 +18,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.console import live
 from pybernetes.console.core.cards import Cards
 from pybernetes.console.core.cluster_map import cluster_map

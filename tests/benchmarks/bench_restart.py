@@ -18,7 +18,7 @@ import uvloop
 from bench_apiserver import cpu_s
 from control_plane import ControlPlane, running
 
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from tests.support import interpreter

@@ -17,7 +17,7 @@ from scale_load import NAMESPACE, CpuUsage, deployment, fill, restarted, rolled_
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, running

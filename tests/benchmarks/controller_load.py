@@ -14,7 +14,7 @@ from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod
 from pybernetes.client.kinds import T
 from pybernetes.client.objects import Event, ObjectsClient
 from pybernetes.client.settle import components
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.testing.ports import free_port

@@ -13,7 +13,7 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.etcd import rpc_pb2 as pb

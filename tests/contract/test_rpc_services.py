@@ -6,7 +6,7 @@ from typing import Any
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection, reflection_pb2, reflection_pb2_grpc
 
-from pybernetes.component.health import Health
+from pybernetes.component.rpc.health import Health
 from tests.support.grpc_pairs import Pairing
 
 CALL_S = 10.0

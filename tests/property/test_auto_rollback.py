@@ -18,7 +18,7 @@ from pybernetes.api.apps_v1 import (
     StatefulSet,
 )
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery import auto_rollback
+from pybernetes.contracts import auto_rollback
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.workloads import (

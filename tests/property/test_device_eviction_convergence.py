@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
-from pybernetes.machinery import device_claims, timestamps
+from pybernetes.machinery import timestamps
+from pybernetes.rules import device_claims
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.devices import eviction
 from tests.support.controller_world import Faults, Loop, View, World

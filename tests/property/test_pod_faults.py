@@ -17,7 +17,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.timers import MovableClock
 from pybernetes.services.nodeagent import boundaries
 from pybernetes.services.nodeagent.pods import actions as pod_actions

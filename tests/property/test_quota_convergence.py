@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pybernetes.api.core_v1 import Pod, ResourceQuota
-from pybernetes.machinery import quota
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import quota
 from pybernetes.services.apiserver.core.writing import charging
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.policy import resourcequota

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
-from pybernetes.machinery import device_claims
+from pybernetes.rules import device_claims
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.devices import claims, pod_claims
 from pybernetes.services.controller.core.garbage import garbage

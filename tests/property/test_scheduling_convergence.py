@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery.pod_resources import PODS
 from pybernetes.machinery.resource import Json
+from pybernetes.rules.pod_resources import PODS
 from pybernetes.services.scheduler.core.backoff import BACKOFF
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.decide import decide

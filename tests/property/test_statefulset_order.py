@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.workloads import history
 from tests.support.controller_world import ROUNDS_MAX, World

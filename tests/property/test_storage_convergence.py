@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass, VolumeAttachment
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.rules import volumes
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.storage import (
     attachment,

@@ -13,8 +13,8 @@ from pybernetes.api.autoscaling_k8s_io_v1 import (
     VerticalPodAutoscalerCheckpoint,
 )
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import vertical_scaling
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import vertical_scaling
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.autoscaling import vertical

@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from tests.support.apiserver_process import ADMIN, ApiServerProcess, is_closed_by_server
 from tests.support.waiting import until
 

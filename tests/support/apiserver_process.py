@@ -20,7 +20,7 @@ import yaml
 
 from pybernetes.cluster.pki import issuer
 from pybernetes.component.tls import TlsFiles, client_ssl_context
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 from tests.support.forked import Forked
 from tests.support.paths import ROOT

@@ -17,8 +17,8 @@ import msgspec
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import patch, timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import (
     Action,

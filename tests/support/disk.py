@@ -18,7 +18,7 @@ from dataclasses import field
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import grpc
 from grpc_health.v1 import health_pb2_grpc
 
-from pybernetes.component.health import Health
+from pybernetes.component.rpc.health import Health
 from pybernetes.component.tls import server_credentials
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 

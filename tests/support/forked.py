@@ -21,7 +21,7 @@ from pathlib import Path
 
 from pybernetes import transport
 from pybernetes.cluster import forks, programs
-from pybernetes.component import rpc_pair
+from pybernetes.component.rpc import transports
 
 PRELOADED = ("pybernetes-store", "pybernetes-apiserver")
 MESSAGE_BYTES_MAX = 1 << 16
@@ -37,7 +37,7 @@ class Forked:
             "flags": [*flags],
             "log": str(log),
             "directory": str(Path.cwd()),
-            "transport": rpc_pair.chosen_pair(),
+            "transport": transports.chosen_pair(),
         }
         self.returncode: int | None = None
         self._connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -101,7 +101,7 @@ def _serve() -> None:
     """Fork a program for each request, until stdin closes."""
     for program in PRELOADED:
         programs.load(program)
-    if rpc_pair.chosen_pair() is rpc_pair.Pair.H2:
+    if transports.chosen_pair() is transports.Pair.H2:
         transport.load()
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the monitor processes automatically
@@ -124,7 +124,7 @@ def _monitor(connection: socket.socket, listener: socket.socket) -> int:
 
     def run() -> int:
         connection.close()
-        os.environ[rpc_pair.VARIABLE] = request["transport"]
+        os.environ[transports.VARIABLE] = request["transport"]
         return programs.run(
             request["program"],
             request["program"],

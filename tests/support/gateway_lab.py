@@ -17,7 +17,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.ports import free_port
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.gateway import model
 from pybernetes.services.proxy.core.outliers import Outliers

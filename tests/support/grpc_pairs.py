@@ -15,7 +15,7 @@ from pybernetes.component.tls import (
     rpc_server_ssl_context,
     server_credentials,
 )
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 from pybernetes.transport import Channel, Server
 

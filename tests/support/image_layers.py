@@ -12,8 +12,8 @@ from dataclasses import field
 from pathlib import Path
 from typing import Any
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.platforms import go_architecture
+from pybernetes.formats.platforms import go_architecture
+from pybernetes.primitives.dataclass import dataclass
 
 ARCHITECTURE = go_architecture(os.uname().machine)
 OCI = "application/vnd.oci.image"

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import yaml
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from tests.support.apiserver_process import ApiServerProcess
 
 VARIABLE = "KUBE_SCHEDULER"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from tests.support.apiserver_process import ADMIN, COMMAND_S, ApiServerProcess
 
 LOGGED = re.compile(r"^I\d{4} \d\d:.*\n", re.M)

@@ -16,8 +16,8 @@ from pybernetes.client.settle import Components, components
 from pybernetes.cluster import plan, run_dir
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.operations import faults
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 
 PYBERNETES = Path(sys.executable).with_name("pybernetes")

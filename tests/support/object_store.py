@@ -14,8 +14,8 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors, fields, labels, patch, timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 POD_GRACE_S = 30
 

@@ -18,7 +18,7 @@ import orjson
 from pybernetes.client.kinds import Kind, T
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.ids import Ids, SequentialIds
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rpc.objects import v1_pb2 as pb

@@ -14,7 +14,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import open_groups
 from pybernetes.services.nodeagent.config import Config

@@ -25,9 +25,9 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import plan
 from pybernetes.component import config as configuration
 from pybernetes.component.clock import SystemClock
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import yaml
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.patch import merge
 from pybernetes.machinery.releases import OLDEST, Release
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import scheme
 from pybernetes.schema.types import Field, Scalar, Type
 from tests.support.api_session import MERGE, ApiSession

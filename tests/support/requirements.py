@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 SKIP_PREFIX = "missing: "
 PROBE_S = 60.0

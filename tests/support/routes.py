@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.proxy.core.routes.objects import GROUP, Object
 from pybernetes.services.proxy.core.routes.references import TlsSecret
 

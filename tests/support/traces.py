@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file
 
 
 def interfaces(spec: ClusterSpec) -> set[str]:

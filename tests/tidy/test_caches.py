@@ -1,4 +1,4 @@
-"""Caches are bounded in bytes: use `pybernetes.machinery.memo` if a client can choose the key."""
+"""Caches are bounded in bytes: use `pybernetes.primitives.memo` if a client can choose the key."""
 
 import ast
 import re
@@ -13,7 +13,7 @@ FIXED_KEYS = {
     "pybernetes/component/tls.py": "the process's own files",
     "pybernetes/console/static_files.py": "our own files",
     "pybernetes/diagnosis/core/gateway_objects.py": "the Gateway API's resources",
-    "pybernetes/machinery/memo.py": "it weighs the entries",
+    "pybernetes/primitives/memo.py": "it weighs the entries",
     "pybernetes/machinery/names.py": "our own patterns",
     "pybernetes/operations/in_docker/agent.py": "one entry",
     "pybernetes/schema/": "built-in types and their fields",

@@ -20,7 +20,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/cli/explore.py": "the command's outermost frame: exit code 1 means findings",
     "pybernetes/cluster/forks.py": "the outermost frame of a forked process",
     "pybernetes/cluster/in_process.py": "a service's outermost frame, as a task",
-    "pybernetes/component/grpcio_server.py": "the RPC boundary",
+    "pybernetes/component/rpc/grpcio_server.py": "the RPC boundary",
     "pybernetes/component/run.py": "the process's outermost frame",
     "pybernetes/console/live.py": "the shared model: its views raise the error",
     "pybernetes/console/mirror.py": "one watch: the error is logged and becomes its views' 500",

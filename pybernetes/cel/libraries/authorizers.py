@@ -9,8 +9,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, ClassVar, Final
 
+from pybernetes.primitives.dataclass import dataclass
+
 from ...machinery import names
-from ...machinery.dataclass import dataclass
 from ..errors import EvaluationError
 from ..overloads import TRAVERSAL, Argument, Estimate, Library, Overload, bounded, scaled
 from ..types import BOOL, STRING, CelType, opaque

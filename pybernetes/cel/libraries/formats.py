@@ -8,8 +8,9 @@ from collections.abc import Callable, Sequence
 from datetime import date
 from typing import Any, ClassVar, Final
 
+from pybernetes.primitives.dataclass import dataclass
+
 from ...machinery import names
-from ...machinery.dataclass import dataclass
 from ..overloads import PATTERN, TRAVERSAL, Argument, Estimate, Library, Overload, bounded, scaled
 from ..types import STRING, CelType, list_of, opaque, optional_of
 from ..values import NONE, Optional

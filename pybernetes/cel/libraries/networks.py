@@ -7,7 +7,8 @@ from collections.abc import Callable
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any, ClassVar, Final
 
-from ...machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from ..errors import EvaluationError
 from ..overloads import TRAVERSAL, Argument, Estimate, Library, Overload, bounded, scaled, traversal
 from ..types import BOOL, INT, STRING, CelType, opaque

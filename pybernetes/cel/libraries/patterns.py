@@ -5,7 +5,8 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/regex.go.
 
 from typing import Any, Final
 
-from ...machinery import regexps
+from pybernetes.formats import regexps
+
 from ..errors import EvaluationError
 from ..overloads import (
     PATTERN,

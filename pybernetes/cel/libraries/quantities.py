@@ -7,8 +7,9 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import ClassVar, Final
 
+from pybernetes.primitives.dataclass import dataclass
+
 from ...machinery import quantity as quantities
-from ...machinery.dataclass import dataclass
 from ..errors import EvaluationError
 from ..overloads import Library, Overload
 from ..types import BOOL, DOUBLE, INT, STRING, CelType, opaque

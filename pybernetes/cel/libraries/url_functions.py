@@ -6,7 +6,8 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/urls.go.
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
 
-from ...machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from ..errors import EvaluationError
 from ..overloads import Library, Overload
 from ..types import BOOL, STRING, CelType, list_of, map_of, opaque

@@ -8,7 +8,8 @@ import re
 from typing import Final
 from urllib.parse import quote, unquote
 
-from ...machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from . import addresses
 
 _SCHEME: Final = re.compile(r"(?:([A-Za-z][A-Za-z0-9+.-]*))?:")

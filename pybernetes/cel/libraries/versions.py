@@ -9,7 +9,8 @@ import re
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
 
-from ...machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+
 from ..errors import EvaluationError
 from ..overloads import Library, Overload
 from ..types import BOOL, INT, STRING, CelType, opaque

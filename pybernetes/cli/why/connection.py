@@ -17,9 +17,9 @@ from pybernetes.client.connect import connect
 from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.contracts import policy_table
 from pybernetes.diagnosis.core import dns
 from pybernetes.diagnosis.core.inquiry import abbreviate
-from pybernetes.machinery import policy_table
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.services.proxy.core.compiler import SERVICE_NAME_LABEL

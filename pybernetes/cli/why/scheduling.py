@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 import grpc
 
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.operations.table import table
 from pybernetes.rpc.scheduling import v1_pb2 as pb

@@ -18,7 +18,7 @@ from typing import Any
 import orjson
 
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 from .. import forks
 from ..plan import CA_NAMES, ROTATION, SIGNING_KEY, certificates

@@ -12,11 +12,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from pybernetes.component.clock import Clock, SystemClock
-from pybernetes.component.files import replace_file
 from pybernetes.component.trust import TlsFiles
-from pybernetes.machinery import ca_keys
-from pybernetes.machinery.certificate_subjects import subject_in, subject_of
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import ca_keys
+from pybernetes.formats.certificate_subjects import subject_in, subject_of
+from pybernetes.linux.files import replace_file
+from pybernetes.primitives.dataclass import dataclass
 
 from ..plan import CROSS_SIGNED
 

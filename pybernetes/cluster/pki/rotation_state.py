@@ -11,7 +11,7 @@ from dataclasses import asdict, replace
 
 import orjson
 
-from pybernetes.component.files import replace_file, sync_directory
+from pybernetes.linux.files import replace_file, sync_directory
 
 from ..plan import ROTATION
 from ..spec import ClusterError, ClusterSpec

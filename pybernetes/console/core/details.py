@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.resource import Json
 
 from . import containers, secrets, usage

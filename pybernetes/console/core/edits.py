@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.errors import BadRequest, Conflict
 from pybernetes.machinery.resource import Json
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Iterator
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import qualified
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

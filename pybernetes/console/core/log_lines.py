@@ -2,8 +2,8 @@
 
 from dataclasses import field
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 LINE_BYTES_MAX = 16 << 10
 TRUNCATION_MARK = " [line truncated]"

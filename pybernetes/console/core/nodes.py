@@ -3,7 +3,8 @@
 from collections import Counter
 
 from pybernetes.api.core_v1 import Node, Pod, PodSpec
-from pybernetes.machinery import pod_resources, quantity
+from pybernetes.machinery import quantity
+from pybernetes.rules import pod_resources
 
 from . import states
 from .pod_states import State

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Final, Literal
 
 from pybernetes.api.core_v1 import ContainerStateTerminated, Pod, PodCondition
-from pybernetes.machinery.pod_resources import is_sidecar
+from pybernetes.rules.pod_resources import is_sidecar
 
 State = Literal["ok", "busy", "idle", "warning", "error"]
 

@@ -14,7 +14,7 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.diagnosis.core.snapshot import WORKLOADS, claims_of, template_of
-from pybernetes.machinery import pod_configuration
+from pybernetes.rules import pod_configuration
 
 from .workloads import Key
 

@@ -12,8 +12,8 @@ from sortedcontainers import SortedKeyList
 
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import BadRequest
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 
 from . import usage
 from .events import last_seen, subject

@@ -5,9 +5,10 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from pybernetes.api.core_v1 import PodSpec
-from pybernetes.machinery import labels, pod_resources, quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery import labels, quantity
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import pod_resources
 
 from .kinds import Kind
 

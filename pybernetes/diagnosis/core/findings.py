@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from typing import ClassVar, Final, Literal, NamedTuple, Protocol
 
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 Severity = Literal["error", "warning"]
 ERROR: Final = "error"

@@ -8,8 +8,8 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass
-from pybernetes.machinery.ingress_annotations import CLASS
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
+from pybernetes.contracts.ingress_annotations import CLASS
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 from pybernetes.services.proxy.core.gateway.model import Certificate
 from pybernetes.services.proxy.core.routes import ingress as served
 from pybernetes.services.proxy.core.routes.objects import Object

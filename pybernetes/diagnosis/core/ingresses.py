@@ -6,7 +6,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend
-from pybernetes.machinery.ingress_annotations import CLASS, NGINX
+from pybernetes.contracts.ingress_annotations import CLASS, NGINX
 from pybernetes.services.proxy.core.routes import ingress as served
 
 from . import ingress_problems, network_policies

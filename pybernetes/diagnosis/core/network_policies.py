@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from pybernetes.api.core_v1 import Namespace, Node, Pod, Service, ServicePort
 from pybernetes.api.networking_v1 import NetworkPolicy
-from pybernetes.machinery import policy_table
+from pybernetes.contracts import policy_table
 from pybernetes.services.proxy.core.policy import model, quota, verdicts
 from pybernetes.services.proxy.core.policy.explanation import NAME_LABEL
 from pybernetes.services.proxy.core.policy.model import GATEWAY, INGRESS, Policy, Rule

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.machinery.node_autoscaling import SCALE_DOWN_STATUS
+from pybernetes.contracts.node_autoscaling import SCALE_DOWN_STATUS
 
 from .findings import WARNING, Ref, kubectl
 from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, created, pluralize, waiting

@@ -7,7 +7,7 @@ from typing import Final
 
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery.node_autoscaling import NOT_TRIGGERED
+from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
 
 from . import containers, nodes, probes, storage
 from .findings import WARNING, LogRequest, Ref, command, kubectl

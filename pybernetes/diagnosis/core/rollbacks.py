@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from pybernetes.machinery import auto_rollback
+from pybernetes.contracts import auto_rollback
 
 from .findings import ERROR, WARNING, LogRequest, Ref, Severity, kubectl
 from .inquiry import Cause, condition

@@ -21,7 +21,7 @@ from pybernetes.api.core_v1 import (
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
-from pybernetes.machinery import volumes
+from pybernetes.rules import volumes
 from pybernetes.services.proxy.core.routes.references import TlsSecret
 
 from . import gateway_objects

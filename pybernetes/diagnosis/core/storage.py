@@ -7,7 +7,8 @@ from typing import Final
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.rules import volumes
 
 from .findings import Ref, command, kubectl
 from .inquiry import APPLY_GRACE, CONTROLLER_GRACE, Cause, Inquiry, abbreviate, created, message_of

@@ -19,7 +19,7 @@ from google.protobuf.message import DecodeError
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component.files import sync_directory
+from pybernetes.linux.files import sync_directory
 
 from .locations import S3, errors_at
 

@@ -8,9 +8,9 @@ from typing import Any
 
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 FILE = "last-backup.json"
 

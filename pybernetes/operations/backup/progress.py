@@ -6,8 +6,8 @@ from dataclasses import asdict
 from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component.files import replace_file
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux.files import replace_file
+from pybernetes.primitives.dataclass import dataclass
 
 FILE = "restore.partial"
 """The marker's file name.

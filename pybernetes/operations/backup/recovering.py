@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.files import sync_directory
+from pybernetes.linux.files import sync_directory
 from pybernetes.machinery import timestamps
 from pybernetes.services.store.offline import Replayed
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from pybernetes.cluster import launch, plan, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.files import sync_directory
+from pybernetes.linux.files import sync_directory
 from pybernetes.services.store import backups
 from pybernetes.services.store.disk import DiskFailed
 

@@ -15,9 +15,9 @@ from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, lo
 from pybernetes.cluster.validation import validate
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import environment_prefix
-from pybernetes.component.files import sync_directory
-from pybernetes.component.rpc_pair import VARIABLE
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.component.rpc.transports import VARIABLE
+from pybernetes.linux.files import sync_directory
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import control_plane_files, external_etcd
 from ..control_plane_files import COPIES, Shared

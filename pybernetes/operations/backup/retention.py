@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Iterable
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 from . import history, saving, settings
 from .destinations import PARTIAL, SUFFIX, destination

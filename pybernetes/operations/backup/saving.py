@@ -11,7 +11,7 @@ from pybernetes.cluster import store_data
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from pybernetes.services.store.core.state import State
 from pybernetes.services.store.directory import WrongDirectory

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pybernetes.cluster import forks
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 from .locations import MISSING_EXTRA, S3
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from pybernetes.cluster import plan
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .etcd import Servers
 

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Sequence
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..faults import SUPERVISOR
 

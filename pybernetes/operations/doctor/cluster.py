@@ -7,7 +7,7 @@ from typing import Final
 from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.cluster import control
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.rootless_network import failure
+from pybernetes.linux.rootless_network import failure
 from pybernetes.machinery.errors import ApiError
 
 from .. import status

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.cluster.spec import LOOPBACK
-from pybernetes.component.descriptors import raise_descriptor_limit
+from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.services.nodeagent.volumes import mounting
 
 from . import tunnel

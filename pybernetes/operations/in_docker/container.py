@@ -17,10 +17,10 @@ from typing import IO, Any
 
 from pybernetes.cluster import data_dirs, launch
 from pybernetes.cluster.spec import CLUSTERS, LOOPBACK, ClusterError
-from pybernetes.component.files import replace_file
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.dns_names import HOST_NAMES
+from pybernetes.contracts.dns_names import HOST_NAMES
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.primitives.dataclass import dataclass
 
 from ..up import STOP_TIMEOUT_S
 from . import engine, image, tunnel

@@ -15,8 +15,8 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, kubeconfig, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.component.descriptors import raise_descriptor_limit
-from pybernetes.component.files import replace_file
+from pybernetes.linux.descriptors import raise_descriptor_limit
+from pybernetes.linux.files import replace_file
 
 from . import ports, tunnel
 

@@ -7,9 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.component.files import replace_file
-from pybernetes.component.rootless_network import port_on_host
-from pybernetes.machinery import ingress_ports
+from pybernetes.contracts import ingress_ports
+from pybernetes.linux.files import replace_file
+from pybernetes.linux.rootless_network import port_on_host
 
 FILE = "run/ports.json"
 """The host's port for each forwarded port of the container."""

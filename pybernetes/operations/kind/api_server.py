@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, get_args, get_origin
 
 from pybernetes.component.config import environment_prefix, flags_of, variable_of
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.apiserver.config import Config
 from pybernetes.services.nodeagent.core.volumes.extra_mounts import ExtraMount, resolve
 

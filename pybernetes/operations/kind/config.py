@@ -13,7 +13,7 @@ from msgspec import Meta, Struct
 from pybernetes.cluster.spec import LOOPBACK, ClusterError
 from pybernetes.component import yaml_text
 from pybernetes.machinery import names
-from pybernetes.machinery.host_ports import ANY_IP
+from pybernetes.rules.host_ports import ANY_IP
 
 from . import kubeadm
 

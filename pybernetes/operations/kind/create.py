@@ -11,10 +11,10 @@ from typing import Any
 
 from pybernetes.cluster import ports, preflight
 from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery import releases
 from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.host_ports import ANY_IP
+from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up

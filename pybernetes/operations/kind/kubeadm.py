@@ -6,7 +6,7 @@ from typing import Any
 
 from pybernetes.component import yaml_text
 from pybernetes.machinery import names
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 KUBELET_ARGS = "nodeRegistration.kubeletExtraArgs"
 API_SERVER_ARGS = "apiServer.extraArgs"

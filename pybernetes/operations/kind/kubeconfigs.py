@@ -10,8 +10,8 @@ from pathlib import Path
 from pybernetes.client.kubeconfig import default_paths
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import yaml_text
-from pybernetes.component.files import replace_file
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery.resource import Json
 
 from . import sudo

@@ -16,7 +16,7 @@ from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.run import Service, run
-from pybernetes.machinery.host_ports import Claim
+from pybernetes.rules.host_ports import Claim
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.mirrors import mirrors

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from pybernetes.machinery import releases
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import config
 

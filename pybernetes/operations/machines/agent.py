@@ -15,8 +15,8 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.config import option
 from pybernetes.component.logs import get_logger
 from pybernetes.component.run import Service, run
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.transport import activation
 

@@ -13,9 +13,9 @@ from pybernetes.client.calls import api_error
 from pybernetes.cluster import plan
 from pybernetes.cluster.pki import renewal, rotation_state
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.files import replace_file, sync_directory
-from pybernetes.component.rpc_channel import dial, fail_over
+from pybernetes.component.rpc.channel import dial, fail_over
 from pybernetes.component.trust import TlsFiles
+from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.machinery.errors import Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesStub

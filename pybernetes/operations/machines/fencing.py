@@ -15,7 +15,7 @@ import grpc
 from pybernetes.cluster import plan, run_dir
 from pybernetes.cluster.spec import ClusterSpec, load, save_fence
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_server import Context, Identity, peer_identity
+from pybernetes.component.rpc.server import Context, Identity, peer_identity
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Forbidden, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb

@@ -10,7 +10,7 @@ from typing import Final
 from pybernetes.api.core_v1 import Endpoints
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import NO_QUORUM, ApiError, NotFound
 from pybernetes.transport.tasks import TaskGroup
 

@@ -22,11 +22,11 @@ from pybernetes.cluster import launch, plan, store_data
 from pybernetes.cluster.pki import issuer, renewal
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.files import replace_file
 from pybernetes.component.trust import TlsFiles
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.machines import v1_pb2 as pb
 
 from .. import control_plane_files

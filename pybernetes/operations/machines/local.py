@@ -12,7 +12,7 @@ from typing import Final
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.ports import MACHINES_PORT
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 JOINING: Final = "join.partial"
 """The marker of an incomplete join.

@@ -13,8 +13,8 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component import run
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.tls import status_ssl_context
 from pybernetes.machinery.errors import ApiError
 from pybernetes.rpc.machines import v1_pb2 as pb

@@ -16,7 +16,7 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_server import Context, Identity, peer_identity
+from pybernetes.component.rpc.server import Context, Identity, peer_identity
 from pybernetes.machinery.errors import ApiError, BadRequest, Conflict, Unauthorized, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer

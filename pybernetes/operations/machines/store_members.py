@@ -8,7 +8,7 @@ import grpc
 
 from pybernetes.cluster import plan
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery.errors import Conflict, Unavailable
 from pybernetes.rpc.etcd import rpc_pb2 as pb

@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 FINGERPRINT_CHARACTERS: Final = 26
 """The fingerprint length in base32 characters: 130 bits."""

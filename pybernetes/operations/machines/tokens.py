@@ -15,8 +15,8 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Forbidden, NotFound, Unauthorized
+from pybernetes.primitives.dataclass import dataclass
 
 from ..joining import NAMESPACE, TOKEN_ID_CHARACTERS, TOKEN_SECRET_CHARACTERS, random_text
 from . import token_text

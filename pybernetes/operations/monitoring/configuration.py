@@ -10,7 +10,7 @@ from typing import Final
 import yaml
 
 from pybernetes.cluster.spec import LOOPBACK
-from pybernetes.machinery.metrics_targets import Target
+from pybernetes.contracts.metrics_targets import Target
 from pybernetes.machinery.resource import Json
 
 CA: Final = "ca.crt"

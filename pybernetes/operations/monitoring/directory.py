@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 RECORD: Final = ".pybernetes-monitoring.json"
 """The SHA-256 digests that each file may have if it is unedited."""

@@ -13,7 +13,9 @@ from cryptography.hazmat.primitives import serialization
 
 from pybernetes.api.core_v1 import Node, Pod, Secret
 from pybernetes.cluster.pki.phases import CA, SIGN, TOKEN_KEY, State, blocks
-from pybernetes.machinery import local_volumes, node_agents, node_labels, timestamps
+from pybernetes.contracts import local_volumes, node_agents
+from pybernetes.machinery import timestamps
+from pybernetes.rules import node_labels
 
 ROOT_CA: Final = "kube-root-ca.crt"
 TOKEN_RELOAD: Final = timedelta(minutes=2)

@@ -14,9 +14,10 @@ from pybernetes.cluster.pki import phases
 from pybernetes.cluster.pki.phases import CA, DONE, DROP, SIGN, TOKEN_KEY, TRUST, State
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery import errors, node_agents, timestamps
+from pybernetes.contracts import node_agents
+from pybernetes.machinery import errors, timestamps
 from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.cluster import forks
-from pybernetes.component.pids import pidfd_open
-from pybernetes.component.process_title import set_process_title
+from pybernetes.linux.pids import pidfd_open
+from pybernetes.linux.process_title import set_process_title
 from pybernetes.services.nodeagent.cgroups import delegation
 
 SYSTEMD: Final = "org.freedesktop.systemd1"

@@ -17,7 +17,7 @@ import orjson
 
 from pybernetes.cluster import launch, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 from . import unit
 

@@ -11,7 +11,7 @@ from itertools import takewhile
 from msgspec.structs import replace
 
 from pybernetes.api.core_v1 import Container, EnvVar, Pod, Secret, Volume, VolumeMount
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.core.pods import environment
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError, References
 from pybernetes.services.nodeagent.core.volumes.written import written

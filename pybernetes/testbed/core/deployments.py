@@ -9,8 +9,8 @@ import msgspec
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Container, Pod, Service
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from . import containers
 from .client_configs import ADMISSION_KINDS, CRD, ServicePort, at, client_configs, service_port

@@ -9,8 +9,8 @@ from fnmatch import fnmatchcase
 from typing import Final, Literal
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .requests import VERBS, Request, summary
 

@@ -11,8 +11,8 @@ from dataclasses import field
 from os.path import commonprefix
 from typing import Literal
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .states import (
     MASK,

@@ -4,7 +4,7 @@ from collections import Counter
 from enum import Enum
 from textwrap import indent
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 LISTED_MAX = 8
 """The number of plans that one list of the text names."""

@@ -4,7 +4,7 @@ import json
 import math
 from collections.abc import Iterator
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .faults import Fault
 from .plans import Activity, Attempt

@@ -5,9 +5,9 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import qualified
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 WRITE_VERBS: Final = ("create", "update", "patch", "delete", "deletecollection")
 VERBS: Final = ("get", "list", "watch", *WRITE_VERBS)

@@ -28,8 +28,8 @@ from typing import TypeVar
 import grpc
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
+from pybernetes.primitives.dataclass import dataclass
 
 from ..clusters import EMPTY, ClusterPool
 from ..core import findings

@@ -11,7 +11,7 @@ import grpc
 import orjson
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import qualified
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.backup import etcd, stores

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from pybernetes.client.connection import Connection
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.core.plans import KINDS
 from pybernetes.testbed.core.report import Step
 from pybernetes.testbed.core.reproduction import literal

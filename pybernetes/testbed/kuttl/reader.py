@@ -14,9 +14,9 @@ import msgspec
 from pybernetes.api.meta_v1 import LabelSelector
 from pybernetes.cel.environment import Program
 from pybernetes.machinery import labels
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import manifests
 from ..core import kuttl

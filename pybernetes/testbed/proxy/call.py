@@ -10,9 +10,9 @@ from urllib.parse import urlencode
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import wire
 from pybernetes.services.apiserver.http.upstream import SWITCHING, Pipe
 from pybernetes.streaming import sockets

@@ -6,9 +6,10 @@ from typing import Final
 import msgspec
 import orjson
 
-from pybernetes.machinery import errors, names, yaml_values
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import yaml_values
+from pybernetes.machinery import errors, names
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import wire
 from pybernetes.schema.wire_parts import parts
 from pybernetes.services.apiserver.http import paths

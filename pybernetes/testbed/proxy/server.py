@@ -15,7 +15,7 @@ from typing import Final, Self
 from pybernetes.client import kubeconfig as kubeconfigs
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import SystemClock
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import GRPC, Front

@@ -11,7 +11,7 @@ from typing import Final
 from pybernetes.client.kubeconfig import Access
 from pybernetes.component.tls import client_ssl_context
 from pybernetes.component.trust import client_context
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.apiserver.http.upstream import SWITCHING, Exchange, Head
 
 CONNECT_S: Final = 30.0

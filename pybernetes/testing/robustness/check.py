@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from ..etcd_model import Inconsistent, World

@@ -15,7 +15,7 @@ from typing import Any
 
 from google.protobuf import text_format
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 

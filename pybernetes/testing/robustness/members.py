@@ -10,7 +10,7 @@ from dataclasses import field
 from enum import Enum
 from pathlib import Path
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 
 from .network import MemberNetwork

@@ -11,7 +11,7 @@ from dataclasses import field
 from math import inf
 from typing import Any
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from ..etcd_model import Evaluation, Event, World, without_headers, writes

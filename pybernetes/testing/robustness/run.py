@@ -13,7 +13,7 @@ from pathlib import Path
 
 import grpc
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.transport.tasks import TaskGroup
 

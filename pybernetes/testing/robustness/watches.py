@@ -6,7 +6,7 @@ Full-range watches also provide the reference history: all other checks use thei
 from collections.abc import Iterable, Iterator
 from dataclasses import field
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from ..etcd_model import Event, World, covers

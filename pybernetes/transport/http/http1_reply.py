@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final, Protocol
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Fields, reason
 from .request import HttpError, Request

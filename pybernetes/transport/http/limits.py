@@ -1,6 +1,6 @@
 """Size limits and timeouts for HTTP clients."""
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..anonymous import ANONYMOUS_IDLE_S, ANONYMOUS_MAX
 

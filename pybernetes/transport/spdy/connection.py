@@ -8,7 +8,7 @@ backpressure by not reading.
 from collections.abc import Mapping
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import frames
 from .frames import Control, Data, FrameReader, HeaderReader, HeaderWriter, SpdyError

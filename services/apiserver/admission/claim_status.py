@@ -7,7 +7,7 @@ Source: Kubernetes pkg/registry/resource/utils.go.
 from pybernetes.machinery import errors
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.machinery.service_accounts import account_of
+from pybernetes.rules.service_accounts import account_of
 
 from ..auth.authz import Authorizers, denied
 from ..core import trees

@@ -13,8 +13,8 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import RemoteError
 from pybernetes.machinery import errors
-from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.memo import BoundedCache
 
 from .. import request_notes
 from ..auth.kubeconfig import webhook

@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
-from pybernetes.machinery import errors, quota
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.rules import quota
 
 from ..core import trees
 from ..core.watching.entry import Entry

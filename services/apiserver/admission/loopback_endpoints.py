@@ -10,7 +10,7 @@ from typing import Final
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.machinery.service_accounts import user_of
+from pybernetes.rules.service_accounts import user_of
 
 from ..auth.authn import UNSECURED
 from ..core import trees

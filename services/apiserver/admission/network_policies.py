@@ -5,9 +5,9 @@ Differs: Kubernetes does not know whether its network plugin enforces policies.
 
 from typing import Final
 
-from pybernetes.machinery import policy_table
-from pybernetes.machinery.node_labels import SIMULATED
+from pybernetes.contracts import policy_table
 from pybernetes.machinery.resource import Resource
+from pybernetes.rules.node_labels import SIMULATED
 
 from ..core import trees
 from ..request_notes import warn

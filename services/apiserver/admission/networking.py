@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from typing import Final
 
-from pybernetes.machinery import errors, ingress_annotations, timestamps
+from pybernetes.contracts import ingress_annotations
+from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import request_notes

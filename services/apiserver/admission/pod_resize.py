@@ -5,9 +5,10 @@ Source: Kubernetes plugin/pkg/admission/podresize.
 
 from collections.abc import Iterator
 
-from pybernetes.machinery import errors, quantity, quota
+from pybernetes.machinery import errors, quantity
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.rules import quota
 
 from ..core import trees
 from ..storage import paths

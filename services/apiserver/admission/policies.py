@@ -7,8 +7,8 @@ is imported when the first policy appears.
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.cached import cached_property
 
 from ..core.admission.matching import RequestTarget
 from .chain import Attributes

@@ -4,8 +4,8 @@ An expression aborts at an uncached check and is evaluated again once the decisi
 """
 
 from pybernetes.cel.libraries.authorizers import AccessCheck, Authorizer, Decision, ResourceCheck
-from pybernetes.machinery import service_accounts
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import service_accounts
 
 from ..auth.authn import APISERVER, User, service_account_groups
 from ..auth.authz import Authorizers

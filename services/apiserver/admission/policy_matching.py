@@ -8,9 +8,9 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Quoted
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core import trees
 from ..core.admission.invocations import Invocation

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..auth.authz import Authorizers
 from ..served_resources import ServedResources

@@ -4,9 +4,10 @@ verb.
 Permission to edit Services is not enough: it would let any namespace listen on the host's loopback.
 """
 
-from pybernetes.machinery import errors, published_ports
-from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
-from pybernetes.machinery.published_ports import ANNOTATION
+from pybernetes.contracts import published_ports
+from pybernetes.contracts.ingress_ports import LOCALHOST_PORTS
+from pybernetes.contracts.published_ports import ANNOTATION
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
 from ..auth.authz import Authorizers

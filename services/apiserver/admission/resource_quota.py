@@ -17,9 +17,10 @@ from weakref import WeakValueDictionary
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import device_claims, device_quota, errors, quota
-from pybernetes.machinery.auto_rollback import OVER_QUOTA
+from pybernetes.contracts.auto_rollback import OVER_QUOTA
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.rules import device_claims, device_quota, quota
 
 from ..core import trees
 from ..core.watching.entry import value_of, with_version

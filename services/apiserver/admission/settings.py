@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.component import yaml_text
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.releases import LATEST
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..auth.authz import Authorizers
 from ..auth.rbac import Rbac

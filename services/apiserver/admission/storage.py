@@ -6,8 +6,9 @@ Source: Kubernetes plugin/pkg/admission/storage.
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from pybernetes.machinery import errors, quantity, timestamps, volumes
+from pybernetes.machinery import errors, quantity, timestamps
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.rules import volumes
 
 from ..core import trees
 from ..core.resources.volume_columns import BETA_CLASS_ANNOTATION

@@ -7,8 +7,8 @@ pod strategy validates the result.
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Final
 
-from pybernetes.machinery import vertical_scaling
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.rules import vertical_scaling
 
 from ..core import trees
 from ..core.resources.pod_annotations import MIRROR

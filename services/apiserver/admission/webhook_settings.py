@@ -5,7 +5,7 @@ from dataclasses import field
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..auth.authz import Authorizers
 from ..served_resources import ServedResources

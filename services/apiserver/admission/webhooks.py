@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.cached import cached_property
 from pybernetes.transport.tasks import TaskGroup
 
 from .. import request_notes

@@ -14,10 +14,10 @@ import orjson
 
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import labels
-from pybernetes.machinery.backoff import delay_s
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.backoff import delay_s
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from ..core import trees

@@ -5,7 +5,7 @@ from collections import Counter
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..http.documents import Documents
 from ..served_resources import ServedResources

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import wire
 

@@ -8,10 +8,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Protocol
 
-from pybernetes.machinery import service_accounts
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
+from pybernetes.rules import service_accounts
 from pybernetes.transport.subjects import names_of, validity_of
 
 AUTHENTICATED = "system:authenticated"

@@ -9,8 +9,8 @@ from typing import Final
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
-from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import BoundedCache
 
 from ..core import trees
 from ..core.auth.authorization_settings import Webhook

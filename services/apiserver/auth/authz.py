@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.auth.grants import Access, Grant, Verdict
 from ..core.resource import Requester

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import Histogram
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.http.request import Headers
 from pybernetes.transport.peer import Peer
 

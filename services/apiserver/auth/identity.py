@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config
 from ..core import trees

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from urllib.parse import unquote
 
 from pybernetes.machinery.errors import BadRequest, Forbidden
-from pybernetes.machinery.memo import BoundedCache, memoized
-from pybernetes.machinery.service_accounts import account_of
+from pybernetes.primitives.memo import BoundedCache, memoized
+from pybernetes.rules.service_accounts import account_of
 from pybernetes.transport.http.request import Headers
 
 from ..core.auth.grants import Access

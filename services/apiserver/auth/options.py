@@ -4,7 +4,7 @@ from dataclasses import fields
 from pathlib import Path
 
 from pybernetes.component.config import option
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery.memo import BoundedCache
+from pybernetes.primitives.memo import BoundedCache
 
 from .authn import Identified, TokenAuthenticator
 

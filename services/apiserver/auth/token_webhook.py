@@ -12,10 +12,10 @@ from weakref import WeakValueDictionary
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
-from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import BoundedCache
 
 from ..core import trees
 from .authn import Identified, User, with_implied_group

@@ -16,8 +16,8 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.errors import BadRequest, NotFound, Unauthorized
-from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.memo import BoundedCache
 
 from ..core import trees
 from ..core.auth import claims as tokens

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 from pybernetes.machinery import durations
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from . import trees
 from .rules import checks

@@ -23,10 +23,10 @@ from types import MappingProxyType
 from typing import Any, ClassVar, Final, Protocol
 
 from pybernetes.machinery import names
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.entries import Manager
 from pybernetes.schema.types import Type
 

@@ -7,8 +7,8 @@ API object exposes the control plane's loopback ports to other machines.
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from pybernetes.machinery import node_agents
-from pybernetes.machinery.metrics_targets import JOBS, Target
+from pybernetes.contracts import node_agents
+from pybernetes.contracts.metrics_targets import JOBS, Target
 from pybernetes.machinery.resource import Json
 
 from . import trees

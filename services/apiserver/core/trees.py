@@ -6,8 +6,8 @@ One write calls them hundreds of times, so each handles a path of one key withou
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 
 
 def at(tree: Any, path: str) -> Any:

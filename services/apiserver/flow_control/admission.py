@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from pybernetes.component.metrics import Histogram
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import THROTTLED, TooManyRequests
-from pybernetes.machinery.memo import BoundedCache, size_of
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import BoundedCache, size_of
 
 from .. import request_notes
 from ..auth.authn import User

@@ -1,7 +1,7 @@
 """Settings of API Priority and Fairness, named as kube-apiserver's flags."""
 
 from pybernetes.component.config import option
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..audit.options import AuditOptions
 

@@ -11,10 +11,10 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.metrics import CONTENT_TYPE as METRICS_TYPE
-from pybernetes.machinery.cached import cached_property
-from pybernetes.machinery.platforms import go_architecture
+from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.cached import cached_property
 
 from ..config import Config
 from ..core.aggregation.descriptions import GroupVersionDiscovery

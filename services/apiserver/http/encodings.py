@@ -1,6 +1,6 @@
 """Accept-Encoding: whether a client accepts a compressed response. Source: RFC 9110, 12.5.3."""
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 
 @memoized

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import durations
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import (
     BadRequest,
     Gone,
@@ -18,7 +17,8 @@ from pybernetes.machinery.errors import (
     Unauthorized,
     Unavailable,
 )
-from pybernetes.machinery.memo import BoundedCache, memoized, size_of
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import BoundedCache, memoized, size_of
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.query import Query

@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import exposition, labelled
+from pybernetes.formats.healthz import format_check, format_checks
 from pybernetes.machinery.errors import ApiError, Timeout
-from pybernetes.machinery.healthz import format_check, format_checks
 
 from ..storage.cache import Caches
 from .messages import TEXT_TYPE, Request, Response

@@ -11,8 +11,8 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Final
 
-from pybernetes.machinery import channels
-from pybernetes.machinery.channels import OUTCOME, STDOUT
+from pybernetes.formats import channels
+from pybernetes.formats.channels import OUTCOME, STDOUT
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.opening import Opening, Socket
 

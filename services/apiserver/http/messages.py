@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Itera
 from dataclasses import field, replace
 from typing import Protocol
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.query import Query

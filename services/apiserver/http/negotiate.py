@@ -5,9 +5,9 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiati
 
 from collections.abc import Iterator, Mapping
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import NotAcceptable
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 from ..wire.decode import JSON_TYPE, YAML_TYPE
 from ..wire.protobuf import MEDIA_TYPE

@@ -12,9 +12,9 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import NotAcceptable
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.cached import cached_property
 from pybernetes.schema import openapi, openapi_v2, openapi_wire
 from pybernetes.schema.openapi_operations import root
 

@@ -3,8 +3,8 @@
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinfo.go.
 """
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 from pybernetes.transport.http.query import Query
 
 _NAMESPACE_SUBRESOURCES = ("status", "finalize")

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from pybernetes.component.metrics import Histogram
-from pybernetes.machinery.memo import BoundedCache
+from pybernetes.primitives.memo import BoundedCache
 from pybernetes.transport.http import request as http
 
 from .. import request_notes

@@ -7,10 +7,10 @@ from datetime import datetime
 import msgspec
 import orjson
 
-from pybernetes.machinery import yaml_values
-from pybernetes.machinery.cached import cached_property
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.cached import cached_property
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.scheme import ResourceType
 

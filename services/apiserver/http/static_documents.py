@@ -4,8 +4,8 @@ import hashlib
 import zlib
 from collections.abc import Callable
 
-from pybernetes.machinery.cached import cached_property
-from pybernetes.machinery.trimmed import trimmed
+from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.trimmed import trimmed
 
 from .encodings import accepts_gzip
 from .messages import Headers, Request, Response

@@ -6,8 +6,8 @@ from typing import Protocol
 
 import httptools
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unavailable
+from pybernetes.primitives.dataclass import dataclass
 
 HEAD_BYTES_MAX = 64 << 10
 BODILESS = (204, 304)

@@ -7,7 +7,7 @@ import random
 
 import orjson
 
-from pybernetes.machinery import node_agents
+from pybernetes.contracts import node_agents
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 
 import grpc
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.streaming.agent_errors import translated
 from pybernetes.streaming.tunnels import tunnel

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import orjson
 from msgspec.structs import replace
 
-from pybernetes.machinery import auto_rollback
+from pybernetes.contracts import auto_rollback
 from pybernetes.machinery.errors import ApiError, BadRequest
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.node import v1_pb2 as pb

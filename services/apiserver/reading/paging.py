@@ -14,9 +14,9 @@ from math import inf
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest, Gone
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.watching.entry import Entry
 from ..core.watching.history import TOTAL_BYTES_MAX, Budget

@@ -9,9 +9,9 @@ from dataclasses import replace
 from math import inf
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest, Gone, RequestEntityTooLarge, StorageReadError
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 
 from ..core.watching.entry import Entry

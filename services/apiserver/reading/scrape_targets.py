@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 import orjson
 
-from pybernetes.machinery import labels, node_labels
-from pybernetes.machinery.metrics_targets import Target
+from pybernetes.contracts.metrics_targets import Target
+from pybernetes.machinery import labels
+from pybernetes.rules import node_labels
 
 from ..core.scrape_targets import groups
 from ..core.watching.selection import Selection

@@ -5,8 +5,8 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 
 from ..core.watching.selection import Selection

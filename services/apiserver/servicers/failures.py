@@ -10,8 +10,8 @@ from typing import Any, Final
 import grpc
 import orjson
 
-from pybernetes.component import rpc_server
-from pybernetes.component.rpc_server import STATUS_METADATA_KEY, Metadata
+from pybernetes.component.rpc import server as rpc_server
+from pybernetes.component.rpc.server import STATUS_METADATA_KEY, Metadata
 from pybernetes.machinery.errors import ApiError
 
 DETAILS_METADATA_KEY: Final = "grpc-status-details-bin"

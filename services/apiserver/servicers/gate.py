@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pybernetes.component.ids import Ids
-from pybernetes.component.rpc_server import Context
+from pybernetes.component.rpc.server import Context
 from pybernetes.machinery.errors import ApiError, Internal, Unauthorized
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.transport.http.request import Headers

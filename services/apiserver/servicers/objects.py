@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import orjson
 
-from pybernetes.component.rpc_server import MESSAGE_BYTES_MAX, Context
+from pybernetes.component.rpc.server import MESSAGE_BYTES_MAX, Context
 from pybernetes.machinery.errors import BadRequest, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb

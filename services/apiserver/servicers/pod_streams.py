@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import grpc
 
-from pybernetes.component.rpc_server import Context
+from pybernetes.component.rpc.server import Context
 from pybernetes.machinery.errors import BadRequest, Internal, Unavailable
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.machinery.resource import Json

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode
 from google.protobuf.message import Message
 
 from pybernetes.machinery.errors import BadRequest, MethodNotAllowed, NotFound
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.transport.http.limits import HttpLimits

@@ -12,7 +12,7 @@ from typing import Any, Final
 import grpc
 from google.protobuf.message import DecodeError
 
-from pybernetes.component.rpc_server import Context
+from pybernetes.component.rpc.server import Context
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema import wire

@@ -1,6 +1,6 @@
 """The options of a typed write. They are request metadata, because the request is the object."""
 
-from pybernetes.component.rpc_server import Context
+from pybernetes.component.rpc.server import Context
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.objects import v1_pb2 as pb
 

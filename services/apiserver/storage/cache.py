@@ -11,10 +11,10 @@ from contextlib import aclosing, suppress
 from typing import Protocol
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.backoff import delay_s
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import NO_QUORUM, STOPPING, ApiError, Timeout
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.backoff import delay_s
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.watching.entry import Entry, FieldsOf, with_version
 from ..core.watching.history import Budget

@@ -16,10 +16,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery.backoff import delay_s
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import (
     NO_QUORUM,
     ApiError,
@@ -27,6 +25,8 @@ from pybernetes.machinery.errors import (
     RequestEntityTooLarge,
     Unavailable,
 )
+from pybernetes.primitives.backoff import delay_s
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.transport.tasks import TaskGroup

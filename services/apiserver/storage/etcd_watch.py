@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Unavailable
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 

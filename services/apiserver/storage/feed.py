@@ -6,8 +6,8 @@ costs nothing until they read it.
 
 from collections.abc import Callable, Iterator
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection

@@ -16,8 +16,8 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import labels
 from pybernetes.machinery.errors import ApiError, Unavailable
-from pybernetes.machinery.memo import BoundedCache, memoized
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.memo import BoundedCache, memoized
 from pybernetes.transport.http.reply import Disconnected
 
 from ..core import trees

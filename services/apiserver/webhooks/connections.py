@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unavailable
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.http.reply import Disconnected
 
 from ..http.tls_pipe import TlsPipe

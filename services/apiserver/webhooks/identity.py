@@ -4,7 +4,7 @@ import ssl
 from pathlib import Path
 
 from pybernetes.component.trust import client_context
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..http import tls_pipe
 

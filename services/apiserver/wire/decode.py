@@ -12,12 +12,12 @@ from typing import Any
 
 import orjson
 
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
+from pybernetes.formats.yaml_values import YamlError
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, BadRequest, UnsupportedMediaType, invalid
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.machinery.yaml_values import YamlError
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.types import Problem, Type

@@ -5,7 +5,7 @@ from typing import Final
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import wire
 from pybernetes.schema.scheme import ResourceType
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import orjson
 
-from pybernetes.machinery.yaml_limits import DUPLICATES_MAX
+from pybernetes.formats.yaml_limits import DUPLICATES_MAX
 
 DEPTH_MARGIN: Final = 16
 """Nesting levels reserved for lists, tables and watch events; orjson's limit is 254."""

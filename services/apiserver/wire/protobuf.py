@@ -5,8 +5,8 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protob
 
 from functools import cache
 
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.types import Field, Type
 from pybernetes.schema.wire_parts import BYTES, WireError, read_varint, skip

@@ -15,10 +15,10 @@ from typing import TextIO
 
 from pybernetes import own_process
 from pybernetes.component import code_version, crashes
-from pybernetes.component.pids import thread_states
-from pybernetes.component.rpc_pair import Pair, chosen_pair
+from pybernetes.component.rpc.transports import Pair, chosen_pair
 from pybernetes.component.supervision import CHECK_INTERVAL_S, Supervised
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux.pids import thread_states
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation, listener
 from pybernetes.transport.tasks import TaskGroup
 

@@ -4,10 +4,11 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go 
 staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/{versioncheck,structuredmerge}.go.
 """
 
-from pybernetes.machinery import errors, yaml_values
+from pybernetes.formats import yaml_values
+from pybernetes.formats.yaml_values import YamlError
+from pybernetes.machinery import errors
 from pybernetes.machinery.errors import BadRequest, Unexplained
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.yaml_values import YamlError
 from pybernetes.schema import typed
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type

@@ -9,9 +9,9 @@ from typing import Any, Final
 import orjson
 
 from pybernetes.machinery import patch as machinery_patch
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest, Invalid, Unexplained, UnsupportedMediaType
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import golang
 from pybernetes.schema.managed import without_managers
 from pybernetes.schema.merge import MalformedPatchError, strategic_merge

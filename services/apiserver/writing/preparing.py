@@ -13,10 +13,10 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.releases import DEFAULT
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 from pybernetes.schema.entries import APPLY, UPDATE, Manager
 from pybernetes.schema.equality import aligned
 from pybernetes.schema.normalise import normalise

@@ -14,10 +14,10 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 
 from ..admission.chain import Attributes, Chain, Stages

@@ -13,9 +13,9 @@ from itertools import chain, repeat
 import orjson
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Timeout
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core import trees
 from ..core.watching.entry import Entry, value_of, with_version

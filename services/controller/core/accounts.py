@@ -6,7 +6,7 @@ Source: Kubernetes cmd/kube-controller-manager/app, pkg/controller.
 from collections.abc import Mapping
 from typing import Final
 
-from pybernetes.machinery import service_accounts
+from pybernetes.rules import service_accounts
 
 ACCOUNTS: Final[Mapping[str, str | None]] = {
     "replicaset": "replicaset-controller",

@@ -14,8 +14,8 @@ import msgspec
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 
 class Object(Protocol):

@@ -13,7 +13,7 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Kind, is_metadata_only
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
-from pybernetes.machinery.backoff import delay_s
+from pybernetes.primitives.backoff import delay_s
 from pybernetes.transport.tasks import TaskGroup
 
 from ..core.actions import Object

@@ -11,7 +11,7 @@ from pybernetes.client.kinds import Key, key_of
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..caches import Caches
 from ..config import Config

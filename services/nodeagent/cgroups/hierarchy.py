@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
-from pybernetes.component.pids import read_proc_file
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux.pids import read_proc_file
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.resources.files import (
     READ_V1,

@@ -16,7 +16,8 @@ from typing import Any, Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
-from pybernetes.machinery import host_restrictions, node_size
+from pybernetes.contracts import node_size
+from pybernetes.machinery import host_restrictions
 
 from ..config import Config
 from ..core.node.report import memory_of

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import msgspec
 
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 
 from ..core.devices.health import PreparedDevice
 

@@ -14,8 +14,8 @@ from typing import Final, Protocol
 import msgspec
 
 from pybernetes.api.core_v1 import Pod, ResourceStatus
-from pybernetes.component.files import replace_file
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux.files import replace_file
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.transport.tasks import TaskGroup
 

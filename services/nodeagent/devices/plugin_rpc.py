@@ -11,8 +11,8 @@ from typing import Final, TypeVar
 import grpc
 
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_server import Context, RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.server import Context, RpcServer
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc

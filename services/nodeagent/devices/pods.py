@@ -15,9 +15,9 @@ from pybernetes.api.core_v1 import Container, Pod, ResourceStatus
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
-from pybernetes.machinery import device_claims
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
+from pybernetes.rules import device_claims
 from pybernetes.transport.tasks import TaskGroup
 
 from ..boundaries import restarted

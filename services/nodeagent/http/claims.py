@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import volumes
+from pybernetes.rules import volumes
 
 from ..core.http.families import text_of
 from ..core.http.volume_metrics import VolumeCapacity, volume_metrics

@@ -11,7 +11,7 @@ from typing import Any, Final, cast
 
 import grpc
 
-from pybernetes.component.rpc_server import failure
+from pybernetes.component.rpc.server import failure
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
 from ..servicers.node import NodeAgent

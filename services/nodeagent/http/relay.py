@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.component.trust import client_context
-from pybernetes.machinery.metrics_targets import Target
+from pybernetes.contracts.metrics_targets import Target
 from pybernetes.transport.http.reply import Disconnected, Reply
 from pybernetes.transport.http.request import HttpError, Request
 

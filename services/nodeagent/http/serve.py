@@ -8,9 +8,9 @@ from pybernetes.client.callers import Callers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.health_checks import HealthChecks
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.tls import tls_files
-from pybernetes.machinery import metrics_targets
+from pybernetes.contracts import metrics_targets
 from pybernetes.rpc.node import v1_pb2, v1_pb2_grpc
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.request import Request

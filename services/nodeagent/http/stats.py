@@ -9,7 +9,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file
 
 from ..config import Config
 from ..core.http.cadvisor import (

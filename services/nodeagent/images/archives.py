@@ -13,7 +13,7 @@ from shutil import copyfileobj
 from tempfile import TemporaryFile
 from typing import IO, Any
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.images import manifests
 from ..core.images.manifests import Blob, ImageError, Manifest

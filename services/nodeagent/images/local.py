@@ -11,8 +11,8 @@ from threading import Thread
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
-from pybernetes.machinery.cached import cached_property
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config
 from ..core.images.configuration import STANDARD_PATH, anonymous_volumes, arguments

@@ -15,8 +15,8 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError, overlaid
 from pybernetes.component.tls import TlsFiles, tls_files
-from pybernetes.machinery import node_agents
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import node_agents
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.ca_bundles import certificates_in
 from pybernetes.transport.subjects import names_of
 

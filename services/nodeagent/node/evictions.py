@@ -14,7 +14,7 @@ from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.events import EventRecorder
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.pod_resources import amounts
+from pybernetes.rules.pod_resources import amounts
 
 from ..boundaries import contained
 from ..config import Config

@@ -20,12 +20,13 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.component.netlink import Netlink
-from pybernetes.component.underlay import underlay_of
-from pybernetes.machinery import local_volumes, metrics_targets, node_agents, timestamps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes, metrics_targets, node_agents
+from pybernetes.linux.netlink import Netlink
+from pybernetes.linux.underlay import underlay_of
+from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation
 
 from ..boundaries import BUGS, contained

@@ -6,7 +6,7 @@ A port therefore stays open while its pod runs, even if this agent is down.
 from collections.abc import Callable, Iterable, Mapping
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import host_ports
+from pybernetes.rules import host_ports
 
 from ..core.node.host_ports import claims
 from .addresses import AddressPool

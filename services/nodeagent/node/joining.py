@@ -21,14 +21,14 @@ from pybernetes.client import kubeconfig as kubeconfigs
 from pybernetes.client.kubeconfig import KubeconfigError, TokenAccess
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.signing_requests import ByClient, Refused
-from pybernetes.component import rpc_channel
 from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
+from pybernetes.component.rpc import channel as rpc_channel
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery import yaml_values
+from pybernetes.contracts.signers import PREVIOUS_CERTIFICATE
+from pybernetes.formats import yaml_values
 from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.signers import PREVIOUS_CERTIFICATE
 from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config

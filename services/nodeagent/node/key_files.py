@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.component.files import replace_file
-from pybernetes.machinery.certificate_subjects import subject_of
+from pybernetes.formats.certificate_subjects import subject_of
+from pybernetes.linux.files import replace_file
 from pybernetes.transport.subjects import validity_of
 
 from ..core.node.certificates import Purpose

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from pybernetes.machinery import node_size
+from pybernetes.contracts import node_size
 
 from ..config import Config
 from ..core.node.report import Machine, capacity_of, memory_of

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import read_proc_file
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux.pids import read_proc_file
+from pybernetes.primitives.dataclass import dataclass
 
 from ..cgroups.pods import PodGroups
 from ..core.node import usage

@@ -14,9 +14,9 @@ from typing import Any, Final, Protocol
 import grpc
 
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
-from pybernetes.machinery.backoff import doubled_s
+from pybernetes.primitives.backoff import doubled_s
 from pybernetes.rpc.csi import registration_pb2 as pb
 from pybernetes.rpc.csi import registration_pb2_grpc as pb_grpc
 

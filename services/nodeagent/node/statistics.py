@@ -12,7 +12,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file
 
 from ..cgroups.pods import PodGroups
 from ..config import Config

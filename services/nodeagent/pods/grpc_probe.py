@@ -7,7 +7,7 @@ import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from pybernetes.api.core_v1 import GRPCAction
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 
 from ..boundaries import raise_if_exhausted
 from .connections import SocketFor, reachable

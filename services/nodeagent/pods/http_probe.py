@@ -14,8 +14,8 @@ from typing import Final
 from urllib.parse import quote, urljoin
 
 from pybernetes.api.core_v1 import HTTPGetAction
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.urls import urlsplit
+from pybernetes.formats.urls import urlsplit
+from pybernetes.primitives.dataclass import dataclass
 
 from ..boundaries import raise_if_exhausted
 from .connections import SocketFor, open_connection

@@ -9,7 +9,7 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.component.progress import Blocked
+from pybernetes.component.rpc.progress import Blocked
 from pybernetes.machinery.errors import ApiError
 
 from ..boundaries import contained, restarted

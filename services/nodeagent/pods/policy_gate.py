@@ -19,13 +19,13 @@ from typing import Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.networking_v1 import NetworkPolicy
 from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.component import netlink
-from pybernetes.component.rootless_network import RootlessNetwork
-from pybernetes.machinery import policy_table
-from pybernetes.machinery.backoff import doubled_s
-from pybernetes.machinery.cached import cached_property
+from pybernetes.contracts import policy_table
+from pybernetes.linux import netlink
+from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
+from pybernetes.primitives.backoff import doubled_s
+from pybernetes.primitives.cached import cached_property
 
 from ..config import Config
 from ..core.pods.mirrors import is_static

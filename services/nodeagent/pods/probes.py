@@ -7,7 +7,7 @@ from functools import partial
 
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..boundaries import contained
 from ..core.pods.observed import ContainerRun, Observed

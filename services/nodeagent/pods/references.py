@@ -14,8 +14,8 @@ from pybernetes.api.core_v1 import (
 from pybernetes.api.node_v1 import RuntimeClass
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery import volumes
 from pybernetes.machinery.errors import NotFound
+from pybernetes.rules import volumes
 
 from ..core.pods.environment import References
 from ..core.pods.references import referenced_names

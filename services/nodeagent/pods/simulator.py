@@ -8,8 +8,8 @@ from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
 from pybernetes.component.logs import get_logger
+from pybernetes.contracts.pod_rules import CONFIG_MAP, KEY
 from pybernetes.machinery.errors import NotFound
-from pybernetes.machinery.pod_rules import CONFIG_MAP, KEY
 
 from ..config import Config
 from ..core.pods.admission import is_terminal

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
-from pybernetes.component.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file
 
 BUSY_MAX_S: Final = 1.0
 """How long a busy container counts as starting.

@@ -10,11 +10,11 @@ from pybernetes.api.core_v1 import Node, Pod, ServiceAccount
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
+from pybernetes.contracts.node_agents import REFRESH_TOKENS, TOKENS_REFRESHED
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.node_agents import REFRESH_TOKENS, TOKENS_REFRESHED
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.pods.environment import TokenKey
 from ..core.volumes.written import token_keys

@@ -19,8 +19,8 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import timers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.errors import ApiError, Conflict
+from pybernetes.primitives.backoff import doubled_s
 from pybernetes.transport.tasks import TaskGroup
 
 from ..boundaries import contained, raising

@@ -10,7 +10,7 @@ import os
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery.host_restrictions import Restriction
 
 RECORD: Final = "auto-runtime.json"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.component.clock import Clock
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config
 from ..core.pods.observed import (

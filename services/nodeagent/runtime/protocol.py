@@ -14,7 +14,7 @@ from dataclasses import field
 from pathlib import Path
 from typing import Protocol
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.images.pull_credentials import Login
 from ..core.pods.observed import Handler, Image, Limits, Observed

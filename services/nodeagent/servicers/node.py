@@ -11,7 +11,7 @@ import grpc
 
 from pybernetes.api.core_v1 import ContainerStatus, Pod
 from pybernetes.component.clock import Clock, SystemClock
-from pybernetes.component.rpc_server import peer_identity
+from pybernetes.component.rpc.server import peer_identity
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import (
     ApiError,

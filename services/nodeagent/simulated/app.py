@@ -7,9 +7,9 @@ from contextlib import AsyncExitStack, aclosing
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import cluster_clock
-from pybernetes.component.progress import Progress, serve_progress
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.progress import Progress, serve_progress
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S, Service
 from pybernetes.component.tls import tls_files
 from pybernetes.rpc.node import v1_pb2, v1_pb2_grpc

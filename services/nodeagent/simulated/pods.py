@@ -20,8 +20,8 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery.errors import NotFound
-from pybernetes.machinery.memo import intern
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.memo import intern
 from pybernetes.transport.tasks import TaskGroup
 
 from ..core.pods.status import status_patch

@@ -8,7 +8,7 @@ from pathlib import Path
 from pybernetes.api.core_v1 import Node
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery.node_groups import NodeGroup
+from pybernetes.contracts.node_groups import NodeGroup
 
 from ..core.simulated import nodes
 from .settings import changes, read

@@ -6,7 +6,7 @@ from pybernetes.api.core_v1 import PersistentVolume
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.workqueue import WorkQueue
-from pybernetes.machinery import local_volumes
+from pybernetes.contracts import local_volumes
 
 from ..volumes.local import awaits_cleanup, remove_finalizer, report_copy, source_of
 from .nodes import Nodes

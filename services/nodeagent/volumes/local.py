@@ -14,7 +14,8 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery import errors, local_volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery import errors
 from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 MS_RDONLY: Final = 1
 MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8

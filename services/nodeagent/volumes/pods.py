@@ -8,7 +8,7 @@ from pathlib import Path
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config
 from ..core.images.pull_credentials import logins_of

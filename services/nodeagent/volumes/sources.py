@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from pybernetes.api.core_v1 import ConfigMap, Secret
 from pybernetes.client.informer import Informer, Informers
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 Source = TypeVar("Source", ConfigMap, Secret)
 Key = tuple[type[ConfigMap] | type[Secret], str, str]

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 BLOCK_BYTES = 512
 """The unit of st_blocks."""

@@ -1,6 +1,6 @@
 """Decides how to handle a DNS query: respond with given bytes, or forward it."""
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import wire
 from .wire import Query

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from pybernetes.machinery.coredns import Block
+from pybernetes.formats.coredns import Block
 
 from . import wire
 from .records import address_records, packed

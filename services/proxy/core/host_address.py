@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
 
-from pybernetes.machinery.dns_names import HOST_NAMES
+from pybernetes.contracts.dns_names import HOST_NAMES
 
 from .nodes import NodeInfo
 

@@ -8,7 +8,7 @@ from itertools import product
 
 import msgspec
 
-from pybernetes.machinery.host_ports import ANY_IP, Claim
+from pybernetes.rules.host_ports import ANY_IP, Claim
 
 from .table import Backend, Front, Inconsistent, Refusal, Route
 

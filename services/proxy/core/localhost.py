@@ -4,7 +4,7 @@ They are read from the gateways' Services, which the proxies of workers watch to
 """
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS
 
 from .compiler import Key
 from .records import packed

@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.machinery import node_agents
+from pybernetes.contracts import node_agents
 
 
 class Site(NamedTuple):

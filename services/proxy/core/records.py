@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from . import wire
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from pybernetes.api.core_v1 import Service, ServicePort
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.machinery import published_ports
+from pybernetes.contracts import published_ports
 
 from .endpoints import HEADLESS_LABEL, Endpoints
 from .nodes import HOST, Nodes

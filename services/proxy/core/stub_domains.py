@@ -9,7 +9,8 @@ from typing import TypeVar
 
 import msgspec
 
-from pybernetes.machinery import coredns, names
+from pybernetes.formats import coredns
+from pybernetes.machinery import names
 
 from . import wire
 from .resolvers import RESOLVERS_MAX, ROOT, Forwarding, Server

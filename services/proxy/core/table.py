@@ -5,8 +5,8 @@ from collections.abc import Hashable, Iterable, Mapping
 from enum import Enum
 from typing import NamedTuple
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 from .nodes import HOST, Nodes
 

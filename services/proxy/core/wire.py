@@ -8,7 +8,7 @@ for resolvers that randomize case against spoofing (0x20). Source: RFC 1035 (mes
 import struct
 from collections.abc import Sequence
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 A, NS, CNAME, SOA, PTR, MX, TXT, AAAA, SRV, OPT = 1, 2, 5, 6, 12, 15, 16, 28, 33, 41
 IXFR, AXFR = 251, 252

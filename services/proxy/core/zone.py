@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.machinery.dns_names import HOST_NAMES
+from pybernetes.contracts.dns_names import HOST_NAMES
 
 from . import wire
 from .localhost import LocalhostNames

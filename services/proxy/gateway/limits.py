@@ -1,6 +1,6 @@
 """The gateway's timeouts and connection limits."""
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

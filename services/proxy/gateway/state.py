@@ -5,7 +5,7 @@ import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from pybernetes.machinery.cached import cached_property
+from pybernetes.primitives.cached import cached_property
 
 from ..core.gateway.endpoints import ForbiddenAddress
 from ..core.gateway.model import ExternalRef

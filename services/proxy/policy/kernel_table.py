@@ -7,7 +7,7 @@ from ipaddress import IPv4Network
 from typing import Final
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery import policy_table
+from pybernetes.contracts import policy_table
 
 from ..core import nft
 from ..core.policy import ruleset

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.files import replace_file
 
 from ..core.policy.state import State, Update
 from ..snapshot import BOOT_ID, UPDATES_BYTES_MIN

@@ -4,7 +4,7 @@ from functools import partial
 
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.component.clock import cluster_clock
-from pybernetes.machinery.ingress_annotations import CLASS
+from pybernetes.contracts.ingress_annotations import CLASS
 from pybernetes.machinery.resource import Json
 
 from ..core.routes import addresses, gateway, status

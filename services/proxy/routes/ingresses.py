@@ -7,9 +7,9 @@ from time import monotonic
 from pybernetes.api.networking_v1 import Ingress, IngressClass
 from pybernetes.client.informer import Informers
 from pybernetes.component.clock import SystemClock
-from pybernetes.machinery import ingress_ports
-from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
+from pybernetes.contracts import ingress_ports
+from pybernetes.contracts.ingress_annotations import CLASS, CONTROLLER
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 
 from ..core.gateway.model import Certificate, Port
 from ..core.routes import addresses, ingress

@@ -15,13 +15,14 @@ import orjson
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rootless_network import port_on_host
-from pybernetes.machinery import errors, ingress_ports
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import ingress_ports
+from pybernetes.linux.files import replace_file
+from pybernetes.linux.rootless_network import port_on_host
+from pybernetes.machinery import errors
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..config import reserved_fronts
 from ..core.gateway.model import Port

@@ -8,7 +8,7 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import T
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.ingress_ports import LOCALHOST_HOSTS, SERVICE, URLS_FILE
+from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS, SERVICE, URLS_FILE
 from pybernetes.transport.tasks import TaskGroup
 
 from ..config import serves_ingress

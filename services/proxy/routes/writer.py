@@ -6,8 +6,8 @@ from pybernetes.client.kinds import Kind
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 from pybernetes.machinery import errors
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 from pybernetes.machinery.resource import Json
 
 from .lookups import Key

@@ -12,13 +12,13 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.config import option
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.progress import Progress, serve_progress
 from pybernetes.component.release_options import ReleaseOptions
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.progress import Progress, serve_progress
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S, Service
 from pybernetes.component.tls import tls_files
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.autoscaling.scale_down import Policy
 from .loop import Autoscaler, Provider

@@ -10,8 +10,8 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.component import timers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.component.progress import Progress
-from pybernetes.machinery.node_groups import NodeGroup
+from pybernetes.component.rpc.progress import Progress
+from pybernetes.contracts.node_groups import NodeGroup
 
 from ..core.autoscaling import scale_down, scale_up
 from ..core.autoscaling.drain import drain_taint

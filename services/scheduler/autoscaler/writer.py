@@ -14,13 +14,13 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
-from pybernetes.machinery.node_autoscaling import (
+from pybernetes.contracts.node_autoscaling import (
     NOT_TRIGGERED,
     SCALE_DOWN_FAILED,
     SCALE_DOWN_STATUS,
 )
-from pybernetes.machinery.node_groups import NodeGroup
+from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
 from pybernetes.transport.tasks import TaskGroup
 
 from ..core.autoscaling.drain import TAINT, with_taints

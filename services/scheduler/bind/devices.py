@@ -9,8 +9,9 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import device_claims, errors, timestamps
+from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import device_claims
 
 from ..core.cluster import Cluster
 from ..core.devices.inventory import NOT_AVAILABLE, is_available_on

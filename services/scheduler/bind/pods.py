@@ -7,8 +7,8 @@ from enum import Enum
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
-from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.backoff import delay_s
 
 from ..extenders import Extenders
 from .devices import DeviceBinder

@@ -8,9 +8,10 @@ from collections.abc import Mapping
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery import errors, volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import volumes
 
 from ..core.cluster import Cluster
 from ..core.volumes import Plan, key_of

@@ -1,7 +1,7 @@
 """The backoff of a pod after a failed scheduling attempt."""
 
-from pybernetes.machinery.backoff import doubled_s
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.backoff import doubled_s
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery.pod_resources import Amounts
+from pybernetes.rules.pod_resources import Amounts
 
 from .attachments import Attachments
 from .devices.inventory import Devices

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, MutableMapping, Sequence
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.machinery import labels
 from pybernetes.machinery.labels import Selector
-from pybernetes.machinery.memo import BoundedCache
+from pybernetes.primitives.memo import BoundedCache
 
 from .framework import PodInfo
 

@@ -9,7 +9,7 @@ from operator import mul
 import msgspec
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .cluster import Cluster
 from .framework import NodeInfo, PodInfo, Profile, Rejection, scheduler_of

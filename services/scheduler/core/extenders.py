@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .framework import SCORE_MAX, NodeInfo, PodInfo, Rejection
 from .preemption import Preemption

@@ -12,11 +12,11 @@ from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery import device_claims, volumes
-from pybernetes.machinery import pod_resources as resources
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.host_ports import HostPort
-from pybernetes.machinery.pod_resources import PODS, Amounts
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_claims, volumes
+from pybernetes.rules import pod_resources as resources
+from pybernetes.rules.host_ports import HostPort
+from pybernetes.rules.pod_resources import PODS, Amounts
 
 from .pod_needs import Likeness, capped, likeness_of, needs_of
 from .pod_terms import NO_TERMS, PodTerms, terms_of

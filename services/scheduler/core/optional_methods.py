@@ -3,7 +3,7 @@
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Protocol
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .framework import Change, NodeInfo, PodInfo, Rejection
 

@@ -11,7 +11,7 @@ from dataclasses import field
 from typing import Generic, TypeVar
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .framework import NodeInfo, PodInfo
 from .pod_needs import Likeness

@@ -6,11 +6,11 @@ from msgspec import msgpack
 
 from pybernetes.api.core_v1 import PodSpec
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.machinery import pod_resources as resources
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.host_ports import HostPort, occupied_by
-from pybernetes.machinery.memo import BoundedCache, size_of
-from pybernetes.machinery.pod_resources import Amounts
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import BoundedCache, size_of
+from pybernetes.rules import pod_resources as resources
+from pybernetes.rules.host_ports import HostPort, occupied_by
+from pybernetes.rules.pod_resources import Amounts
 
 Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
 """The (namespace, is terminating, labels) of a pod: everything that affinity terms can match on."""

@@ -11,9 +11,9 @@ from msgspec import msgpack
 
 from pybernetes.api.core_v1 import Affinity, Pod, PodAffinity, PodAffinityTerm, PodAntiAffinity
 from pybernetes.machinery import labels
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.labels import Selector
-from pybernetes.machinery.memo import BoundedCache
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import BoundedCache
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .cluster import Cluster
 from .disruption_budgets import PdbIndex

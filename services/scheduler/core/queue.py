@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .backoff import BACKOFF, Backoff
 from .framework import Change, PodInfo, Size, scheduler_of

@@ -1,7 +1,7 @@
 """Matches node selectors against NodeInfo."""
 
 from pybernetes.api.core_v1 import NodeSelectorTerm
-from pybernetes.machinery import node_selectors
+from pybernetes.rules import node_selectors
 
 from .framework import NodeInfo
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from operator import le, sub
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .cluster import Cluster
 from .framework import Change, Filter, NodeInfo, PodInfo, Profile, Rejection

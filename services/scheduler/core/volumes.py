@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
-from pybernetes.machinery import volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import volumes
 
 from .framework import NodeInfo
 from .selectors import matches

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.client.informer import Informers
-from pybernetes.machinery import device_claims
+from pybernetes.rules import device_claims
 
 from ..core.devices.inventory import Devices
 from ..core.framework import Change

@@ -7,7 +7,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.list_rights import require_list
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
-from pybernetes.component.rpc_server import Context, RpcServer
+from pybernetes.component.rpc.server import Context, RpcServer
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.scheduling import v1_pb2 as pb

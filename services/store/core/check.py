@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from math import inf
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .command import DeleteRange, Operation, Put, Range, Txn
 from .errors import DuplicateKey, EmptyKey, LeaseProvided, TooManyOperations, ValueProvided

@@ -7,7 +7,7 @@ clock, so it first calls `restart`, which resets every TTL so that no lease expi
 from dataclasses import field
 from heapq import heapify, heappop, heappush
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
 

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .alarms import Alarms, RaisedAlarm, Severity, refusal
 from .auth import Auth

@@ -10,7 +10,7 @@ from dataclasses import field
 
 from sortedcontainers import SortedList
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .errors import Compacted
 from .key_value import KeyValue

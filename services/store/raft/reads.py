@@ -10,7 +10,7 @@ from dataclasses import field
 from itertools import count
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.errors import NoLeader, TimedOut
 from .engine import Engine

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..core.errors import DiskFull
 from ..core.snapshot import CorruptSnapshot, Head

@@ -15,7 +15,7 @@ import pytest
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Pod
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.rpc.objects import v1_pb2 as pb

@@ -14,7 +14,7 @@ import yaml
 
 from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import FakeClock
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from tests.support.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess

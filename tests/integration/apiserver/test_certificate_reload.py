@@ -12,11 +12,11 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.component.files import replace_file
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_pair import Pair
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.server import RpcServer
+from pybernetes.component.rpc.transports import Pair
 from pybernetes.component.tls import TlsFiles, client_ssl_context
+from pybernetes.linux.files import replace_file
 from tests.support.waiting import eventually
 
 WAIT_S = 30.0

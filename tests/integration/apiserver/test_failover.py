@@ -12,8 +12,8 @@ from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.config import ConfigError
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_pair import Pair
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.transports import Pair
 from pybernetes.machinery import errors
 from pybernetes.services.apiserver.config import Config
 from pybernetes.services.apiserver.storage import etcd

@@ -11,7 +11,7 @@ import pytest
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client import ObjectsClient
 from pybernetes.cluster.pki import issuer
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.scrapes import Scrape
 from tests.support.waiting import until

@@ -8,8 +8,8 @@ import orjson
 import pytest
 
 from pybernetes.client.calls import STATUS_METADATA_KEY, api_error
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.rpc_pair import VARIABLE, Pair
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.transports import VARIABLE, Pair
 from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb

@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from pybernetes.cluster.pki import issuer
-from pybernetes.component.rpc_server import STATUS_METADATA_KEY
+from pybernetes.component.rpc.server import STATUS_METADATA_KEY
 from pybernetes.component.tls import TlsFiles
 from pybernetes.rpc.etcd import rpc_pb2, rpc_pb2_grpc
 from pybernetes.rpc.objects import v1_pb2 as pb

@@ -12,7 +12,7 @@ import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, LimitRange, PodTemplate, Secret
 from pybernetes.client import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub

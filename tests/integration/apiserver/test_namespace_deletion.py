@@ -12,7 +12,7 @@ import pytest
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Secret
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 from pybernetes.pytest import Clusters

@@ -10,7 +10,7 @@ import pytest
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod
 from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
 from tests.support.apiserver_process import (
     ADMIN,

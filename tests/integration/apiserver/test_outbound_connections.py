@@ -18,10 +18,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from pybernetes.cluster.pki import issuer as pki
-from pybernetes.component import rpc_channel
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.remote import Remote, RemoteError
-from pybernetes.component.rpc_pair import Pair
+from pybernetes.component.rpc import channel as rpc_channel
+from pybernetes.component.rpc.transports import Pair
 from pybernetes.component.tls import TlsFiles, client_ssl_context
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable

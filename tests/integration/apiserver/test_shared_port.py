@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 from tests.support.apiserver_process import (

@@ -11,7 +11,7 @@ import pytest
 from pybernetes.api.core_v1 import Secret
 from pybernetes.client.calls import api_error
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
 from pybernetes.rpc.etcd import rpc_pb2 as etcd
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub

@@ -15,7 +15,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connect import connect
 from pybernetes.cluster import plan
-from pybernetes.component.rpc_pair import VARIABLE, Pair
+from pybernetes.component.rpc.transports import VARIABLE, Pair
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
 from tests.support.paths import ROOT
 

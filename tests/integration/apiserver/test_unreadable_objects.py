@@ -12,7 +12,7 @@ import yaml
 
 from pybernetes.client.calls import api_error
 from pybernetes.cluster import plan
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles, channel_credentials
 from pybernetes.machinery import errors
 from pybernetes.pytest import Clusters

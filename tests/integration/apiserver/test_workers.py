@@ -19,8 +19,8 @@ from pybernetes import own_process
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client import ObjectsClient
 from pybernetes.cluster.pki import issuer
-from pybernetes.component.pids import start_time
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
+from pybernetes.linux.pids import start_time
 from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess
 from tests.support.custom_resources import define
 from tests.support.local_cluster import LocalCluster, run

@@ -13,7 +13,7 @@ from lightkube.generic_resource import create_namespaced_resource
 from lightkube.types import PatchType
 
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.resource import Resource
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
 from tests.support.custom_resources import GROUP, define, resource, version

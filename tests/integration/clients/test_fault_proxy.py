@@ -17,7 +17,8 @@ import pytest
 from pybernetes.client import kubeconfig
 from pybernetes.client.connection import open_connection
 from pybernetes.client.rest import Rest
-from pybernetes.machinery import errors, yaml_values
+from pybernetes.formats import yaml_values
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Pyb
 from pybernetes.testbed.core.faults import Fault

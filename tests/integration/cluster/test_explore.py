@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.component import pids
+from pybernetes.linux import pids
 from pybernetes.testbed import reaper
 from tests.support import widget_operator
 from tests.support.local_cluster import PYBERNETES

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.client.connection import open_connection
-from pybernetes.component import pids
+from pybernetes.linux import pids
 from pybernetes.testbed.clusters import EMPTY, ClusterPool
 from pybernetes.testbed.directory import scenario_of
 from pybernetes.testbed.explore.scenario import AssertedStep, ExploreError, Target

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from pybernetes.cluster.spec import load
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, Lines, LocalCluster, run
 from tests.support.machines.clusters import IMAGE, busybox_archive

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.component import pids
+from pybernetes.linux import pids
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.testbed.core.report import Finding, Outcome

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.component import pids
+from pybernetes.linux import pids
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, CommandError, Pyb, evidence

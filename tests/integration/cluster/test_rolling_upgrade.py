@@ -16,7 +16,7 @@ from dnslib import DNSRecord
 
 from pybernetes.cluster import launch
 from pybernetes.cluster.plan import HANDOVER_SOCKET
-from pybernetes.component.files import socket_address
+from pybernetes.linux.files import socket_address
 from tests.support.machines.clusters import IMAGE, RUNTIME, load_busybox
 from tests.support.machines.endpoints import PORT, Endpoint
 from tests.support.machines.ha_cluster import HaCluster

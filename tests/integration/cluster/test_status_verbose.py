@@ -12,7 +12,7 @@ from pybernetes.api.rbac_v1 import ClusterRole, ClusterRoleBinding
 from pybernetes.client.connect import connect
 from pybernetes.cluster import control
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.operations import faults
 from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.component.pids import pidfd_open
+from pybernetes.linux.pids import pidfd_open
 from tests.support.machines.lab import Lab, Machine
 
 PORT = 9000

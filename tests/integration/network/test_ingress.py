@@ -18,7 +18,7 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.client.informer import Informers
 from pybernetes.cluster.ports import free_port
-from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
+from pybernetes.contracts.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import status
 from pybernetes.pytest import Cluster, Clusters, Pyb

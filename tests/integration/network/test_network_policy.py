@@ -14,7 +14,7 @@ import yaml
 
 from pybernetes.cli.why.connection import Query, explain
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.machinery import policy_table
+from pybernetes.contracts import policy_table
 from pybernetes.operations import faults
 from pybernetes.services.nodeagent.runtime.localhost import socket_inside
 from pybernetes.services.proxy.firewall import is_bridge_filtered

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.machinery import policy_table
+from pybernetes.contracts import policy_table
 from pybernetes.services.proxy.core import nft
 from pybernetes.services.proxy.core.policy.model import NamedPort
 from pybernetes.services.proxy.core.policy.state import Update

@@ -17,10 +17,10 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from pybernetes.api.core_v1 import Event, Node, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.machinery import host_ports
-from pybernetes.machinery.host_ports import Claim
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest, Route
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
+from pybernetes.rules import host_ports
+from pybernetes.rules.host_ports import Claim
 from pybernetes.services.proxy import anyip
 from pybernetes.testing.ports import free_port
 from tests.support.objects import FakeObjects

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from pybernetes.component.files import socket_address
+from pybernetes.linux.files import socket_address
 from pybernetes.services.proxy import handover
 from pybernetes.services.proxy.sockets import Network, Place
 

@@ -17,8 +17,8 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
-from pybernetes.machinery.ingress_ports import LOCALHOST_HOSTS
 from pybernetes.operations import faults, status
 from pybernetes.pytest import Clusters, CommandError, Pyb
 from pybernetes.services.proxy.firewall import is_bridge_filtered

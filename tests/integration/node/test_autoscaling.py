@@ -12,8 +12,8 @@ import pytest
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.cluster import run_dir
-from pybernetes.component.netlink import Netlink
-from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_STATUS
+from pybernetes.contracts.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_STATUS
+from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.faults import PYBERNETES
 from pybernetes.pytest import Cluster, Clusters, Pyb

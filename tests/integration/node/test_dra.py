@@ -16,7 +16,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Event, Pod, ResourceQuota
 from pybernetes.api.resource_v1 import ResourceClaim
-from pybernetes.machinery import local_volumes
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Pyb

@@ -13,8 +13,8 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc_channel import dial
-from pybernetes.machinery import node_agents
+from pybernetes.component.rpc.channel import dial
+from pybernetes.contracts import node_agents
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import websocket
 
-from pybernetes.machinery import channels
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import channels
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.spdy.connection import Connection, DataReceived
 from tests.support.local_cluster import LocalCluster
 

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
 from pybernetes.machinery import quantity
-from pybernetes.machinery.node_agents import SIZE_NOT_ENFORCED
 from pybernetes.operations import faults
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, find

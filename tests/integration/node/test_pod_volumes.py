@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pybernetes.machinery import local_volumes
+from pybernetes.contracts import local_volumes
 from tests.support.local_cluster import LocalCluster
 
 pytestmark = [

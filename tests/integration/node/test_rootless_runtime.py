@@ -46,7 +46,7 @@ with tempfile.TemporaryDirectory() as name:
 """
 SWITCH_USER_SCRIPT = """
 import asyncio, json, pathlib, shutil, sys, tempfile
-from pybernetes.component.pids import gone
+from pybernetes.linux.pids import gone
 from pybernetes.services.nodeagent.runtime.process.shims import ShimServer
 
 async def main(directory):

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.component.pids import gone
+from pybernetes.linux.pids import gone
 from pybernetes.services.nodeagent.core.pods.observed import Limits, Observed, Phase
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.component.pids import gone
+from pybernetes.linux.pids import gone
 from pybernetes.services.nodeagent.runtime.process.shims import (
     RUN,
     SERVE,

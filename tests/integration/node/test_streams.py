@@ -11,7 +11,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import FakeClock
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.config import Config

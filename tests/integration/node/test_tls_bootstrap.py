@@ -17,7 +17,7 @@ from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import ConfigError
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.run import serve
 from pybernetes.machinery.errors import NotFound
 from pybernetes.operations.joining import create_bootstrap_kubeconfig

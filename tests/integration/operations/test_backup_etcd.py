@@ -9,7 +9,7 @@ import pytest
 
 from pybernetes.cluster.pki import issuer
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.operations.backup import etcd
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc

@@ -16,7 +16,7 @@ from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.pki import phases, rotation_state
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Unauthorized, Unavailable
 from pybernetes.operations.rotation import keys

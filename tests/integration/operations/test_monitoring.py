@@ -16,7 +16,7 @@ import yaml
 from pybernetes.cluster import plan
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import TlsFiles, server_ssl_context
-from pybernetes.machinery import node_agents
+from pybernetes.contracts import node_agents
 from pybernetes.operations.monitoring import account
 from pybernetes.testing.ports import free_port
 from tests.support.http_server import Handler, HttpServer

@@ -21,7 +21,7 @@ from pybernetes.cli import main
 from pybernetes.cli.why.report import addresses_of
 from pybernetes.client import connect
 from pybernetes.client.connection import open_connection
-from pybernetes.component import rpc_channel
+from pybernetes.component.rpc import channel as rpc_channel
 from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.operations import faults

@@ -11,7 +11,8 @@ import pytest
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
-from pybernetes.machinery import auto_rollback, conditions
+from pybernetes.contracts import auto_rollback
+from pybernetes.machinery import conditions
 from pybernetes.operations.faults import PYBERNETES
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.waiting import until

@@ -16,7 +16,7 @@ from pybernetes.api.core_v1 import Namespace as KubernetesNamespace
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
 from pybernetes.testing.ports import free_port

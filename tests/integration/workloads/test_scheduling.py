@@ -11,7 +11,7 @@ from pybernetes.api.apps_v1 import ReplicaSet
 from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.cli.why.scheduling import explain
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import quantity
 from pybernetes.machinery.resource import Json

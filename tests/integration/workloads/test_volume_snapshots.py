@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
-from pybernetes.machinery import local_volumes
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.waiting import until

@@ -6,8 +6,8 @@ from random import Random
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import Scheme
 from pybernetes.schema.types import Type
 

@@ -17,7 +17,7 @@ from typing import Any
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .requests import FuzzedRequest, Operations
 

@@ -4,7 +4,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 
-from pybernetes.machinery import auto_rollback, conditions
+from pybernetes.contracts import auto_rollback
+from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json
 
 from .history import History, State

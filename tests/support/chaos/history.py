@@ -2,9 +2,9 @@
 
 from dataclasses import field
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.chaos.report import Request
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import control, plan
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import ApiError, Gone
 from pybernetes.machinery.resource import Json, Resource

@@ -15,13 +15,13 @@ from typing import Any
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
 from pybernetes.operations import faults
 from pybernetes.operations.chaos.injector import Injector
 from pybernetes.operations.chaos.load import session
 from pybernetes.operations.chaos.report import Outcome
 from pybernetes.operations.chaos.schedule import DISK, KINDS, schedule
+from pybernetes.primitives.dataclass import dataclass
 from tests.support.local_cluster import LocalCluster
 from tests.support.python_image import ensure_python_image
 from tests.support.small_disk import small_disk

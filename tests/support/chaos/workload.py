@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from pybernetes.machinery import auto_rollback
+from pybernetes.contracts import auto_rollback
 from pybernetes.machinery.resource import Json
 from tests.support.paths import ROOT
 from tests.support.python_image import IMAGE

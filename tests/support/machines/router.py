@@ -3,7 +3,7 @@
 import os
 from contextlib import AbstractContextManager
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .namespaces import entered, new_network, run_in
 

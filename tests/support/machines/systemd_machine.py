@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from pybernetes.component.pids import pidfd_open
+from pybernetes.linux.pids import pidfd_open
 
 from .machine import Machine
 from .namespaces import COMMAND_TIMEOUT_S

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.client import connect
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 
 from .machine import BIN
 from .namespaces import entered, new_network

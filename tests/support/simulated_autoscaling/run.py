@@ -14,7 +14,7 @@ from pybernetes.api.apps_v1 import DaemonSet, ReplicaSet, StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.component.clock import use_cluster_clock
-from pybernetes.machinery.node_autoscaling import TO_BE_DELETED
+from pybernetes.contracts.node_autoscaling import TO_BE_DELETED
 from pybernetes.services.controller.core import pods
 from pybernetes.services.nodeagent.core.simulated import nodes
 from pybernetes.services.nodeagent.core.simulated.settings import settings_of

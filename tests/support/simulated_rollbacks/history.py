@@ -4,7 +4,7 @@ import random
 from dataclasses import dataclass, field
 from typing import Any
 
-from pybernetes.machinery.auto_rollback import CHANGE_CAUSE, DEADLINE, WINDOW
+from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, DEADLINE, WINDOW
 from pybernetes.machinery.resource import Json
 
 FAULTS = ("crashes", "hangs", "no image", "late image", "late Secret", "typo", "too big", "refused")

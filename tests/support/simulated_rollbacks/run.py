@@ -6,8 +6,9 @@ from collections import Counter
 from functools import partial
 
 from pybernetes.component.clock import use_cluster_clock
-from pybernetes.machinery import auto_rollback, conditions, errors
-from pybernetes.machinery.auto_rollback import CHANGE_CAUSE, ENABLED, ROLLED_BACK
+from pybernetes.contracts import auto_rollback
+from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, ENABLED, ROLLED_BACK
+from pybernetes.machinery import conditions, errors
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.log import write_to
 from tests.support.loop import simulate

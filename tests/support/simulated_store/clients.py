@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import field
 from typing import Any, TypeVar
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.store.core.command import (
     Command,
     Compact,

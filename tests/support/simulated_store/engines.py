@@ -13,7 +13,7 @@ from dataclasses import field
 
 import msgspec
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.store.core.errors import StoreError
 from pybernetes.services.store.core.members import Member as Described
 from pybernetes.services.store.core.members import Members

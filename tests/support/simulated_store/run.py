@@ -4,7 +4,7 @@ import asyncio
 import random
 from contextvars import copy_context
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.log import NullOutput, write_to
 from tests.support.tcp import TcpLoop
 

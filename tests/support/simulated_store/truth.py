@@ -13,7 +13,7 @@ from typing import NoReturn
 
 import msgspec
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.store.core.command import LeaseExpire, decode
 from pybernetes.services.store.core.key_value import KeyValue
 from pybernetes.services.store.core.members import Member

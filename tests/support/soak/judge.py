@@ -11,7 +11,7 @@ from enum import StrEnum
 from itertools import pairwise
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 SWING_SHARE: Final = 0.25
 """An increase must also exceed this fraction of a window's range, because sampling misses a

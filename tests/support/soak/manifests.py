@@ -8,8 +8,8 @@ from pathlib import Path
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from tests.support import python_image
 
 GROUP = "soak.example.com"

@@ -21,8 +21,8 @@ from pathlib import Path
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.operations import faults
+from pybernetes.primitives.dataclass import dataclass
 from tests.support import local_cluster
 from tests.support.local_cluster import LocalCluster
 from tests.support.python_image import ensure_python_image

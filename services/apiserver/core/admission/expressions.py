@@ -26,7 +26,7 @@ from pybernetes.cel.types import (
     map_of,
     object_of,
 )
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 BUDGET: Final = 10_000_000
 """Cost budget for all expressions of a policy, per binding: about a second in Kubernetes."""

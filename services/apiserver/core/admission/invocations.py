@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator, Sequence
 from typing import Generic, Protocol, TypeVar
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from .matching import Matcher, RequestTarget
 

@@ -6,8 +6,8 @@ Source: Kubernetes plugin/pkg/admission/priority.
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 

@@ -8,8 +8,8 @@ from datetime import datetime
 from typing import Any, Final
 
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 

@@ -6,8 +6,8 @@ staging/src/k8s.io/apiserver/pkg/endpoints/installer.go (ConvertGroupVersionInto
 
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 

@@ -8,8 +8,8 @@ from typing import Final
 
 from pybernetes.machinery import names
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from ..auth.grants import Access

@@ -8,8 +8,8 @@ from dataclasses import replace
 from pybernetes.machinery import fields, labels
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.fields import FieldSelector, Term
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 
 from .. import trees
 from .grants import Access

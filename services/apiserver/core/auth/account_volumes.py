@@ -5,8 +5,8 @@ Source: Kubernetes plugin/pkg/admission/serviceaccount/admission.go.
 
 import hashlib
 
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 
 from .. import trees
 

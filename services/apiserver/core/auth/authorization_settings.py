@@ -9,8 +9,8 @@ from typing import Any, Final, Protocol
 
 from pybernetes.machinery import durations, names
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from ..rules import checks

@@ -12,8 +12,8 @@ from datetime import datetime
 from typing import Final
 
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 

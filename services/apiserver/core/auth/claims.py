@@ -6,9 +6,9 @@ Source: Kubernetes pkg/serviceaccount/claims.go.
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pybernetes.machinery import service_accounts
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import service_accounts
 
 PRIVATE = "kubernetes.io"
 _EXTRA_PREFIX = "authentication.kubernetes.io/"

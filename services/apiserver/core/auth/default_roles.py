@@ -13,8 +13,8 @@ staging/src/k8s.io/component-helpers/auth/rbac/reconciliation.
 from collections.abc import Iterator
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from . import escalation, grants

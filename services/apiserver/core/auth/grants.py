@@ -6,10 +6,10 @@ Source: Kubernetes pkg/apis/rbac/v1/evaluation_helpers.go.
 from collections.abc import Iterable, Iterator, Sequence
 
 from pybernetes.machinery import fields, labels
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.fields import FieldSelector
 from pybernetes.machinery.labels import Selector
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 ALL = "*"
 

@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from pybernetes.machinery import names
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.service_accounts import account_of
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.service_accounts import account_of
 
 from ..rules import checks
 from .grants import ALL, Access

@@ -6,8 +6,8 @@ Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/o
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .jwt_settings import Expression, Issuer, Rule
 

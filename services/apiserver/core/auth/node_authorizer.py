@@ -7,7 +7,7 @@ ConfigMaps with the rules for fake pods.
 
 from collections.abc import Callable, Mapping, Sequence
 
-from pybernetes.machinery import local_volumes, pod_rules
+from pybernetes.contracts import local_volumes, pod_rules
 
 from . import grants
 from .grants import Access, Grant, Verdict

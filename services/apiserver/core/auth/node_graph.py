@@ -6,9 +6,9 @@ Source: Kubernetes plugin/pkg/auth/authorizer/node/graph.go.
 from collections import Counter
 from collections.abc import Iterable
 
-from pybernetes.machinery import local_volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from ..resources.pod_annotations import MIRROR

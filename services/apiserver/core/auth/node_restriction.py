@@ -7,9 +7,10 @@ plugin/pkg/admission/noderestriction.
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from pybernetes.machinery import local_volumes, node_labels
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import node_labels
 
 from .. import trees
 from ..resources.pod_annotations import MIRROR

@@ -6,9 +6,9 @@ Source: Kubernetes pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authori
 from collections.abc import Iterator, Mapping
 from dataclasses import field
 
-from pybernetes.machinery import service_accounts
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import service_accounts
 
 from .. import trees
 from ..resource import Requester

@@ -7,7 +7,7 @@ pkg/controller/apiapproval.
 from collections.abc import Mapping
 from typing import Final
 
-from pybernetes.machinery.urls import urlsplit
+from pybernetes.formats.urls import urlsplit
 
 from ..rules import checks
 from ..rules.checks import Causes

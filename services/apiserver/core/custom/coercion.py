@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
 

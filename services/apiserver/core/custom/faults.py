@@ -11,10 +11,10 @@ pkg/apiserver/validation/{validation,ratcheting}.go.
 from dataclasses import field
 from typing import Any, Final
 
-from pybernetes.machinery import regexps
+from pybernetes.formats import regexps
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..rules import checks
 from . import formats, numbers

@@ -10,7 +10,8 @@ from collections.abc import Callable
 from datetime import date
 from typing import Final
 
-from pybernetes.machinery import durations, regexps
+from pybernetes.formats import regexps
+from pybernetes.machinery import durations
 from pybernetes.machinery.resource import Json
 
 NUMERIC: Final = {"integer": ("int32", "int64"), "number": ("float", "double")}

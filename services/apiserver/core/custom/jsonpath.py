@@ -7,8 +7,8 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 _Step = Callable[[list[Any]], list[Any]]
 """Maps the current set of values to the next one."""

@@ -6,8 +6,8 @@ from typing import Final
 
 import orjson
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.custom import CustomType
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import SUBRESOURCE_VERBS, Subresource, Type

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import golang, scheme, typed
 from pybernetes.schema.fieldsets import path_text
 from pybernetes.schema.shapes import ATOMIC, Shape, by_keys, by_value, of_type

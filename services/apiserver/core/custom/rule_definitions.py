@@ -12,9 +12,9 @@ import orjson
 
 from pybernetes.cel.overloads import bounded
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 from ..rules import checks
 from ..rules.checks import Causes

@@ -11,8 +11,8 @@ from pybernetes.cel.environment import Environment, Program
 from pybernetes.cel.errors import CompileError, PatternError
 from pybernetes.cel.libraries import KUBERNETES
 from pybernetes.cel.types import BOOL, STRING, CelType, optional_of
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from . import field_paths
 from .rule_lookup import RULES

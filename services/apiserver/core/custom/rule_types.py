@@ -21,8 +21,8 @@ from pybernetes.cel.types import (
     map_of,
     object_of,
 )
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 REQUEST_BYTES_MAX: Final = 3 * 1024 * 1024
 """The request size limit, which bounds the length of any string or list."""

@@ -14,8 +14,8 @@ from pybernetes.cel import inline_budget
 from pybernetes.cel.errors import CostExceeded, EvaluationError
 from pybernetes.cel.values import NONE, Optional
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..rules import checks
 from ..rules.checks import Causes

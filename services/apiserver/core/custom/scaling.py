@@ -6,9 +6,9 @@ Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/custo
 
 from typing import Any, Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest, Internal
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import golang
 
 from ..rules import checks

@@ -8,9 +8,9 @@ customresource_handler.go and registry/customresource/{strategy,status_strategy}
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.cached import cached_property
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.shapes import Shape
 from pybernetes.schema.types import Problem

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import Any, Final
 
-from pybernetes.machinery import regexps
+from pybernetes.formats import regexps
 from pybernetes.machinery.resource import Json
 
 from .. import trees

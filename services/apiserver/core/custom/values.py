@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable
 from typing import Any, Final
 
-from pybernetes.machinery import regexps
+from pybernetes.formats import regexps
 from pybernetes.machinery.resource import Json
 
 from . import formats, numbers

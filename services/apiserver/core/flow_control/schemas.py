@@ -6,9 +6,9 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/flowcontrol/rule.go.
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from pybernetes.machinery import service_accounts
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import service_accounts
 
 from .. import trees
 from ..auth.grants import Access

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Any, Self
 
 from pybernetes.machinery import names
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from ..rules import checks

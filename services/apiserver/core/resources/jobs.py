@@ -4,7 +4,8 @@ import re
 from collections.abc import Iterator
 from datetime import datetime
 
-from pybernetes.machinery import conditions, cron, names, timestamps
+from pybernetes.formats import cron
+from pybernetes.machinery import conditions, names, timestamps
 from pybernetes.machinery.resource import Json
 
 from .. import trees

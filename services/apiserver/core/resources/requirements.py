@@ -9,8 +9,8 @@ from decimal import Decimal
 from typing import Any
 
 from pybernetes.machinery import names, quantity
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 
 from .. import trees
 from ..rules import checks

@@ -9,8 +9,9 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from pybernetes.machinery import auto_rollback, timestamps
-from pybernetes.machinery.auto_rollback import STATE, State
+from pybernetes.contracts import auto_rollback
+from pybernetes.contracts.auto_rollback import STATE, State
+from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.entries import Manager
 from pybernetes.schema.types import Type

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from . import checks
 from .checks import Causes

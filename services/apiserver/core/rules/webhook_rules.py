@@ -6,9 +6,9 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/validation.go.
 from collections.abc import Sequence
 from typing import Any, Final
 
+from pybernetes.formats.urls import urlsplit
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.urls import urlsplit
 
 from .. import trees
 from . import checks

@@ -7,10 +7,10 @@ staging/src/k8s.io/apimachinery/pkg/util/proxy.
 from collections.abc import Iterable, Mapping
 from posixpath import normpath
 
-from pybernetes.machinery.channels import BEARER
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats.channels import BEARER
+from pybernetes.formats.urls import urlsplit
 from pybernetes.machinery.errors import BadRequest
-from pybernetes.machinery.urls import urlsplit
+from pybernetes.primitives.dataclass import dataclass
 
 Fields = list[tuple[str, str]]
 

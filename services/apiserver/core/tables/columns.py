@@ -8,9 +8,9 @@ from datetime import datetime
 from typing import Any
 
 from pybernetes.machinery import labels, timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 

@@ -8,8 +8,8 @@ import base64
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
+from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
 from pybernetes.machinery import names
-from pybernetes.machinery.dns_names import COREDNS_CONFIG_MAPS
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
@@ -261,7 +261,7 @@ def _config_map(obj: Json) -> Warnings:
         return
     if trees.text(obj, "metadata.namespace") != "kube-system":
         return
-    from pybernetes.machinery import coredns  # few clusters need it
+    from pybernetes.formats import coredns  # few clusters need it
 
     for key in trees.members(obj, "binaryData"):
         yield f"binaryData[{key}]: ignored: cluster DNS reads only UTF-8 text in data"

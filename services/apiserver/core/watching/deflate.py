@@ -11,7 +11,7 @@ from typing import Final
 
 from isal import isal_zlib
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 LEVEL: Final = 1
 """The compression level. Higher levels take several times as long to save a few percent."""

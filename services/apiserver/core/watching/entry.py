@@ -10,9 +10,9 @@ from typing import Final, Protocol
 import msgspec
 import orjson
 
-from pybernetes.machinery.memo import intern
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.trimmed import trimmed
+from pybernetes.primitives.memo import intern
+from pybernetes.primitives.trimmed import trimmed
 
 _METADATA: Final = b'"metadata":{'
 _VERSION: Final = b'"resourceVersion":"'

@@ -1,7 +1,7 @@
 """Selects the objects of a resource that a list or a watch covers."""
 
 from pybernetes.machinery import fields, labels
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .entry import Entry
 

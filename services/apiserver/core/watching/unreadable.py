@@ -8,8 +8,8 @@ from typing import Annotated, Final
 
 import msgspec
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import StorageReadError, qualified
+from pybernetes.primitives.dataclass import dataclass
 
 KEYS_SHOWN_MAX: Final = 5
 """Maximum number of keys named in one error, which must fit into gRPC trailers."""

@@ -6,9 +6,9 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/client.go.
 from posixpath import normpath
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats.urls import urlsplit
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.urls import urlsplit
+from pybernetes.primitives.dataclass import dataclass
 
 HTTPS: Final = "https"
 _PORTS: Final = {HTTPS: 443, "http": 80}

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from typing import Final
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from ..admission.invocations import HookIndex

@@ -12,9 +12,9 @@ from typing import Any, Final
 import orjson
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from ..resource import Requester
 

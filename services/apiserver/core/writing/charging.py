@@ -6,8 +6,9 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequo
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
-from pybernetes.machinery import quantity, quota
+from pybernetes.machinery import quantity
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import quota
 
 from .. import trees
 

@@ -7,9 +7,9 @@ generic/registry/store.go.
 from datetime import datetime, timedelta
 
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from ..resource import Strategy

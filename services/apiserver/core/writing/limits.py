@@ -5,8 +5,9 @@ Source: Kubernetes plugin/pkg/admission/limitranger/admission.go.
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from pybernetes.machinery import quantity, quota
+from pybernetes.machinery import quantity
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import quota
 
 from .. import trees
 

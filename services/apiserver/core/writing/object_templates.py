@@ -10,9 +10,9 @@ from collections.abc import Hashable, Sequence
 from typing import Final
 
 from pybernetes.machinery import names
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import BoundedCache, size_of
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import BoundedCache, size_of
 
 from ..watching.entry import value_of
 

@@ -7,9 +7,9 @@ from typing import Final
 
 import orjson
 
-from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.trimmed import trimmed
+from pybernetes.primitives.memo import BoundedCache
+from pybernetes.primitives.trimmed import trimmed
 
 from ..resource import Strategy
 

@@ -17,9 +17,9 @@ import grpc
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_channel import dial
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import Internal
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.kms import v2_pb2 as pb
 from pybernetes.rpc.kms import v2_pb2_grpc as pb_grpc
 

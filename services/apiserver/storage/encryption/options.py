@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from pybernetes.component.config import option
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ...auth.authorization_options import AuthorizationOptions
 

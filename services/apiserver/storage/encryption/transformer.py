@@ -8,8 +8,8 @@ from typing import Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
+from pybernetes.primitives.dataclass import dataclass
 
 from ...core.encryption_settings import Encrypted, Provider
 from .ciphers import ENCRYPTED_PREFIX, Cipher, Identity, cipher_of

@@ -4,7 +4,7 @@ continues.
 
 from dataclasses import field
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Delete, Patch
 

@@ -14,7 +14,7 @@ from pybernetes.api.autoscaling_v2 import (
     HPAScalingPolicy,
     HPAScalingRules,
 )
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 SCALE_UP_LIMIT_MIN = 4
 """Without policies, scaling up to this count is always allowed. Source: scaleUpLimitMinimum."""

@@ -14,8 +14,8 @@ from pybernetes.api.autoscaling_k8s_io_v1 import (
     VerticalPodAutoscalerCheckpoint,
     VerticalPodAutoscalerCheckpointStatus,
 )
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, Patch, tree_of
 from ..ownership import controller_reference

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 from datetime import UTC, datetime, timedelta
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 HALF_LIFE = timedelta(days=1)
 """The weight of a sample halves in this time."""

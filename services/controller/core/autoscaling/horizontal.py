@@ -16,8 +16,8 @@ from pybernetes.api.autoscaling_v2 import (
 )
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import errors, labels, quantity
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Patch, RecheckAt, RecordEvent, replacement_patch, tree_of
 from .attempts import Outcome, TryPatch

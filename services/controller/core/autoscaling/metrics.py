@@ -27,7 +27,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.meta_v1 import LabelSelector
 from pybernetes.api.metrics_v1beta1 import PodMetrics
 from pybernetes.machinery import durations, quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import replicas
 from .replicas import MetricError, ReadinessDelays, Sample, Samples, Tolerance

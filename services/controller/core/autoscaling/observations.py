@@ -8,7 +8,7 @@ from typing import TypeVar
 from pybernetes.api.core_v1 import ContainerStateTerminated, Pod
 from pybernetes.api.metrics_v1beta1 import PodMetrics
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .recommender import Peak, Usage, needed_after_oom, with_memory
 

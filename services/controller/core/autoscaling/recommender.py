@@ -10,7 +10,7 @@ from dataclasses import field, replace
 from datetime import datetime, timedelta
 
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .histogram import Buckets, Histogram
 

@@ -13,7 +13,7 @@ from typing import Protocol
 
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 

@@ -11,9 +11,10 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.autoscaling_k8s_io_v1 import VerticalPodAutoscaler
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import quantity, vertical_scaling
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery import quantity
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import vertical_scaling
 
 from .. import pods
 from ..actions import Action, RecordEvent, tree_of

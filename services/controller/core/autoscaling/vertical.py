@@ -16,9 +16,9 @@ from pybernetes.api.autoscaling_k8s_io_v1 import (
     VerticalPodAutoscalerStatus,
 )
 from pybernetes.api.core_v1 import LimitRange, Pod
-from pybernetes.machinery import vertical_scaling
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import vertical_scaling
 
 from ..actions import Action, Patch, RecheckAt, replacement_patch, tree_of
 from . import updater

@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 from pybernetes.api.batch_v1 import JobSpec
 from pybernetes.api.core_v1 import ContainerStatus, Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from .job_pods import has_failed, was_removed

@@ -14,8 +14,8 @@ import msgspec
 from pybernetes.api.batch_v1 import CronJob, CronJobStatus, Job
 from pybernetes.api.core_v1 import ObjectReference
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import (
     Action,

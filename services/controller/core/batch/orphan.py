@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Patch
 from ..ownership import controller_of, without_finalizer

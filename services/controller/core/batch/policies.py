@@ -11,7 +11,7 @@ from pybernetes.api.batch_v1 import (
     SuccessPolicyRule,
 )
 from pybernetes.api.core_v1 import ContainerStatus, Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from . import indexes
 from .indexes import Ranges

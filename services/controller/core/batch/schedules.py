@@ -6,9 +6,9 @@ Source: Kubernetes pkg/controller/cronjob/utils.go (mostRecentScheduleTime).
 from datetime import UTC, datetime, timedelta, tzinfo
 
 from pybernetes.api.batch_v1 import CronJob
-from pybernetes.machinery import cron
-from pybernetes.machinery.cron_times import next_time
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import cron
+from pybernetes.formats.cron_times import next_time
+from pybernetes.primitives.dataclass import dataclass
 
 _MINUTE = timedelta(minutes=1)
 

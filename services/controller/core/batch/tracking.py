@@ -13,7 +13,7 @@ from enum import Enum
 
 from pybernetes.api.batch_v1 import Job, UncountedTerminatedPods
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from . import indexes, policies

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Secret, ServiceAccount
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Delete, Patch, tree_of
 

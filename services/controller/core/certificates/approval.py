@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
-from pybernetes.machinery import signers, timestamps
-from pybernetes.machinery.certificate_subjects import subject_in
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import signers
+from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.machinery import timestamps
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Patch, RecheckAt, tree_of
 from . import requests

@@ -14,7 +14,7 @@ import orjson
 
 from pybernetes.api.core_v1 import ConfigMap, Secret
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Delete, Patch, RecheckAt
 

@@ -11,9 +11,9 @@ from pybernetes.api.certificates_v1 import (
     CertificateSigningRequest,
     CertificateSigningRequestCondition,
 )
-from pybernetes.machinery import signers
-from pybernetes.machinery.certificate_subjects import subject_in
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import signers
+from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.primitives.dataclass import dataclass
 
 if TYPE_CHECKING:
     from cryptography import x509

@@ -6,7 +6,7 @@ Source: Kubernetes pkg/controller/certificates/rootcacertpublisher.
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import ConfigMap, Namespace
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, Patch
 

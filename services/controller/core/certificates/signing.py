@@ -9,9 +9,10 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
-from pybernetes.machinery import ca_keys, timestamps
-from pybernetes.machinery.certificate_subjects import subject_in
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import ca_keys
+from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.machinery import timestamps
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Patch, tree_of
 from . import requests

@@ -18,8 +18,8 @@ from pybernetes.api.resource_v1 import (
     ResourceClaim,
     ResourceSlice,
 )
-from pybernetes.machinery import device_claims
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_claims
 
 from .. import pods
 from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of

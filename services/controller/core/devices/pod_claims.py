@@ -8,9 +8,10 @@ from collections.abc import Iterator, Mapping
 
 from pybernetes.api.core_v1 import Pod, PodResourceClaim
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
-from pybernetes.machinery import device_claims, owners
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery import owners
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_claims
 
 from .. import pods
 from ..actions import Action, Create, Patch, RecordEvent, WriteEvents, tree_of

@@ -12,7 +12,7 @@ from datetime import datetime
 from enum import Enum
 
 from pybernetes.api.meta_v1 import OwnerReference
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Delete, Object, Patch, RecheckAt, tree_of
 

@@ -13,8 +13,8 @@ from datetime import datetime, timedelta
 from msgspec import structs
 
 from pybernetes.api.core_v1 import Namespace, NamespaceCondition
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, DeleteContents, Finalize, Patch, RecheckAt, tree_of
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 
 from pybernetes.api.core_v1 import Namespace, ServiceAccount
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, RecheckAt
 

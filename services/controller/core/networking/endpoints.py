@@ -14,8 +14,8 @@ from pybernetes.api.core_v1 import (
     Pod,
     Service,
 )
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Create, Delete, Patch, labels_patch, tree_of

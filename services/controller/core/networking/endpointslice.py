@@ -17,10 +17,10 @@ from pybernetes.api.discovery_v1 import (
     EndpointPort,
     EndpointSlice,
 )
+from pybernetes.contracts.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Create, Delete, Patch, labels_patch, tree_of

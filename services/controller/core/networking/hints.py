@@ -13,7 +13,7 @@ import msgspec
 from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointHints, ForNode, ForZone
 from pybernetes.machinery import quantity
-from pybernetes.machinery.node_labels import ZONE
+from pybernetes.rules.node_labels import ZONE
 
 MODE_ANNOTATIONS = (
     "service.kubernetes.io/topology-aware-hints",

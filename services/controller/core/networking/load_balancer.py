@@ -11,8 +11,8 @@ from ipaddress import IPv4Address, IPv4Network
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import IPAddress
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, Delete, Patch, RecordEvent, WriteEvents
 

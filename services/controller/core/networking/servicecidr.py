@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.networking_v1 import ServiceCIDR
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Patch, RecheckAt
 

@@ -8,8 +8,8 @@ from datetime import datetime, timedelta
 from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Node, Pod, PodStatus
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Batch, Delete, Patch, RecheckAt, tree_of

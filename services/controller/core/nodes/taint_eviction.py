@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 
 from pybernetes.api.core_v1 import Node, Pod, Taint
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.taints import covers
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.taints import covers
 
 from .. import pods
 from ..actions import Action, Delete, RecheckAt, RecordEvent

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pybernetes.api.rbac_v1 import ClusterRole
 from pybernetes.machinery import labels
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Patch, tree_of
 

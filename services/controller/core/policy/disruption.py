@@ -13,8 +13,8 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.meta_v1 import Condition
 from pybernetes.api.policy_v1 import PodDisruptionBudget, PodDisruptionBudgetStatus
 from pybernetes.machinery import conditions, intstr, timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of

@@ -11,8 +11,9 @@ from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime
 
 from pybernetes.api.core_v1 import ResourceQuota
-from pybernetes.machinery import quantity, quota
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery import quantity
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import quota
 
 from ..actions import Action, Patch, RecheckAt
 

@@ -6,8 +6,8 @@ prometheus_client is not used here: it builds the whole response in memory, in o
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Generic, TypeVar
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 from ..actions import Object
 

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
 from pybernetes.api.batch_v1 import Job
-from pybernetes.machinery import auto_rollback
+from pybernetes.contracts import auto_rollback
 
 from .exposition import Family, Samples, Table
 from .samples import OWNER_LABELS, condition, number, owners, statuses

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, Delete, Object, RecordEvent
 

@@ -8,8 +8,9 @@ Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (bind
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import volumes
 
 from ..actions import Action, Patch, RecordEvent
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
-from pybernetes.machinery import volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import volumes
 
 from ..actions import Action, Patch, RecordEvent
 from .binding import bind

@@ -6,7 +6,7 @@ Source: Kubernetes pkg/controller/volume/common/common.go (PodPVCIndexFunc).
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import volumes
+from pybernetes.rules import volumes
 
 
 def claim_keys(pod: Pod) -> Iterator[str]:

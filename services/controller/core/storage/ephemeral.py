@@ -6,9 +6,9 @@ Source: Kubernetes pkg/controller/volume/ephemeral.
 from collections.abc import Iterator, Mapping
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Volume
-from pybernetes.machinery import volumes
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import volumes
 
 from ..actions import Action, Create, RecordEvent, WriteEvents, tree_of
 from ..ownership import controller_of, controller_reference

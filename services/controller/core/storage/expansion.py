@@ -6,8 +6,10 @@ Source: Kubernetes pkg/controller/volume/expand.
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
-from pybernetes.machinery import local_volumes, quantity, volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery import quantity
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import volumes
 
 from ..actions import Action, Patch, RecordEvent
 

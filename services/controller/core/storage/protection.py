@@ -6,8 +6,8 @@ Source: Kubernetes pkg/controller/volume/pvcprotection, pvprotection and vacprot
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
-from pybernetes.machinery import local_volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Object, Patch
 from ..ownership import controller_of

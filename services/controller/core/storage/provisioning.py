@@ -13,8 +13,9 @@ from collections.abc import Iterator, Sequence
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
+from pybernetes.rules import volumes
 
 from ..actions import Action, Create, Patch, RecordEvent, WriteEvents
 from . import sources

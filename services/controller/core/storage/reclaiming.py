@@ -8,9 +8,10 @@ import posixpath
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
-from pybernetes.machinery import local_volumes, volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import volumes
 
 from .. import pods
 from ..actions import Action, Create, Delete, Patch, RecordEvent, tree_of

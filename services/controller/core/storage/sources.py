@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.rules import volumes
 
 
 def error(

@@ -12,9 +12,9 @@ from datetime import UTC, datetime
 
 from pybernetes.api.apps_v1 import ControllerRevision, DaemonSet
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery import auto_rollback
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import auto_rollback
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, RecordEvent, WriteEvents

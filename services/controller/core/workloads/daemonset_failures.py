@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.apps_v1 import DaemonSet
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .daemonset_nodes import target_node
 

@@ -8,9 +8,9 @@ from enum import Enum, auto
 
 from pybernetes.api.apps_v1 import DaemonSet
 from pybernetes.api.core_v1 import Node, NodeSelectorTerm, Pod, PodSpec, Toleration
-from pybernetes.machinery import node_selectors
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.taints import tolerates
+from pybernetes.rules import node_selectors
+from pybernetes.rules.taints import tolerates
 
 from ..actions import tree_of
 from ..ownership import controller_reference

@@ -12,7 +12,7 @@ from datetime import datetime
 from pybernetes.api.apps_v1 import DaemonSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import intstr
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from .daemonset_nodes import POD_GENERATION, Fit

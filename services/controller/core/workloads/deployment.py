@@ -15,8 +15,8 @@ import msgspec
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet, ReplicaSetSpec
 from pybernetes.api.core_v1 import Pod, PodTemplateSpec
 from pybernetes.api.meta_v1 import LabelSelector, ObjectMeta
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Create, Delete, Patch, RecheckAt, WriteEvents, tree_of

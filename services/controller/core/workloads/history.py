@@ -14,7 +14,7 @@ import msgspec
 
 from pybernetes.api.apps_v1 import ControllerRevision, DaemonSet, StatefulSet
 from pybernetes.api.core_v1 import PodTemplateSpec
-from pybernetes.machinery.auto_rollback import STATE
+from pybernetes.contracts.auto_rollback import STATE
 from pybernetes.machinery.resource import Json
 
 from ..actions import Create, tree_of

@@ -16,8 +16,8 @@ from pybernetes.api.apps_v1 import (
     DeploymentStatus,
     ReplicaSet,
 )
-from pybernetes.machinery.auto_rollback import ROLLED_BACK
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts.auto_rollback import ROLLED_BACK
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Patch, replacement_patch
 from . import rollout

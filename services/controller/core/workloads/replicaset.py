@@ -20,8 +20,8 @@ from pybernetes.api.core_v1 import (
     ReplicationControllerStatus,
 )
 from pybernetes.api.meta_v1 import LabelSelector
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import (

@@ -6,7 +6,7 @@ Source: Kubernetes pkg/controller/deployment/util (SetNewReplicaSetAnnotations).
 from collections.abc import Iterable
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
-from pybernetes.machinery import auto_rollback
+from pybernetes.contracts import auto_rollback
 
 from . import rollout
 

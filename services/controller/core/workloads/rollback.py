@@ -34,9 +34,10 @@ from msgspec.structs import replace
 
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
 from pybernetes.api.core_v1 import Node
-from pybernetes.machinery import auto_rollback, patch
-from pybernetes.machinery.auto_rollback import CHANGE_CAUSE, Failure, Notice, Rollback, State
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import auto_rollback
+from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, Failure, Notice, Rollback, State
+from pybernetes.machinery import patch
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Patch, tree_of

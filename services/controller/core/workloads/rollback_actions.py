@@ -9,8 +9,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from pybernetes.machinery import auto_rollback, conditions
-from pybernetes.machinery.auto_rollback import CHANGE_CAUSE, ROLLED_BACK, STALLED, STATE, State
+from pybernetes.contracts import auto_rollback
+from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, ROLLED_BACK, STALLED, STATE, State
+from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json
 
 from ..actions import Action, Batch, Delete, Patch, RecheckAt, RecordEvent, tree_of

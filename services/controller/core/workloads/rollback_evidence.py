@@ -6,9 +6,10 @@ from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import ContainerStatus, Node, Pod, PodSpec, PodTemplateSpec
-from pybernetes.machinery import durations, pod_resources
-from pybernetes.machinery.auto_rollback import Failure
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts.auto_rollback import Failure
+from pybernetes.machinery import durations
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import pod_resources
 
 from .. import pods
 from ..actions import Create

@@ -9,9 +9,10 @@ from dataclasses import field
 from typing import Any, Final, NamedTuple
 
 from pybernetes.api.core_v1 import ConfigMap, PersistentVolumeClaim, PodSpec, Secret, ServiceAccount
-from pybernetes.machinery import errors, pod_configuration
-from pybernetes.machinery.auto_rollback import OVER_QUOTA, fingerprint
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts.auto_rollback import OVER_QUOTA, fingerprint
+from pybernetes.machinery import errors
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import pod_configuration
 
 from ..actions import Create, Patch
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from pybernetes.api.apps_v1 import DaemonSet, ReplicaSet, StatefulSet
 from pybernetes.api.core_v1 import Node, Pod, PodTemplateSpec
-from pybernetes.machinery.auto_rollback import CHANGE_CAUSE
+from pybernetes.contracts.auto_rollback import CHANGE_CAUSE
 
 from .. import pods
 from ..actions import Create, Object

@@ -12,8 +12,8 @@ from datetime import datetime
 
 from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import auto_rollback
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import auto_rollback
+from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Batch, Delete, Object, Patch, RecheckAt
 from ..ownership import claim, controller_of, release

@@ -7,8 +7,8 @@ from datetime import datetime
 
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Pod, PodTemplateSpec
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import tree_of

@@ -12,9 +12,9 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Pod
+from pybernetes.contracts.auto_rollback import State
 from pybernetes.machinery import intstr
-from pybernetes.machinery.auto_rollback import State
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, WriteEvents

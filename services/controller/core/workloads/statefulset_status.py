@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import msgspec
 
 from pybernetes.api.apps_v1 import StatefulSet, StatefulSetStatus
-from pybernetes.machinery import auto_rollback
+from pybernetes.contracts import auto_rollback
 
 from ..actions import Patch, RecheckAt, replacement_patch
 from .statefulset_identity import available_at, desired_ordinals, is_terminating, version_of

@@ -8,7 +8,8 @@ from pybernetes.api.resource_v1 import (
     ResourceClaimConsumerReference,
     ResourceClaimTemplate,
 )
-from pybernetes.machinery import device_claims, errors
+from pybernetes.machinery import errors
+from pybernetes.rules import device_claims
 
 from ...core.devices import claims, pod_claims
 from ..parts import ControllerContext

@@ -5,7 +5,7 @@ from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
-from pybernetes.machinery import device_claims
+from pybernetes.rules import device_claims
 
 from ...config import Config
 from ...core.actions import Action, Object

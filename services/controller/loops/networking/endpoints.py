@@ -7,7 +7,7 @@ from pybernetes.api.core_v1 import Endpoints, Node, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import Key, key_of
 from pybernetes.client.workqueue import WorkQueue
-from pybernetes.machinery.node_labels import ZONE
+from pybernetes.rules.node_labels import ZONE
 
 from ...caches import Caches, key_for, label_keys
 from ...config import Config

@@ -6,7 +6,7 @@ from datetime import datetime
 from pybernetes.api.core_v1 import Node
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from ...config import Config

@@ -8,7 +8,8 @@ import msgspec
 from pybernetes.api.core_v1 import ResourceQuota
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.machinery import errors, quota
+from pybernetes.machinery import errors
+from pybernetes.rules import quota
 
 from ...config import Config
 from ...core.policy import resourcequota

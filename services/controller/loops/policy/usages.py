@@ -10,10 +10,11 @@ import msgspec
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Service
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim
 from pybernetes.client.informer import Informer
-from pybernetes.machinery import device_claims, device_quota, errors, quota
-from pybernetes.machinery.cached import cached_property
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_claims, device_quota, quota
 
 from ...core import pods
 from ...core.actions import Object

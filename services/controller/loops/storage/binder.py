@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.machinery import volumes
+from pybernetes.rules import volumes
 
 from ...config import Config
 from ...core import pods

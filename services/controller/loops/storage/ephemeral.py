@@ -2,7 +2,7 @@
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.machinery import volumes
+from pybernetes.rules import volumes
 
 from ...config import Config
 from ...core.storage import ephemeral

@@ -5,7 +5,9 @@ from collections.abc import Iterator
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.kinds import Key, T, key_of
-from pybernetes.machinery import errors, local_volumes, volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery import errors
+from pybernetes.rules import volumes
 
 from ...core import pods
 from ...core.storage import claims, reclaiming, sources

@@ -3,7 +3,7 @@
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.machinery.local_volumes import SNAPSHOT_GROUP
+from pybernetes.contracts.local_volumes import SNAPSHOT_GROUP
 from pybernetes.machinery.resource import Resource
 
 from ...core.actions import Object

@@ -11,7 +11,8 @@ from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import T, key_of
-from pybernetes.machinery import errors, volumes
+from pybernetes.machinery import errors
+from pybernetes.rules import volumes
 
 from ...core.actions import Action
 from ...core.storage import sources

@@ -8,8 +8,9 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Namespace, Node
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.machinery import auto_rollback, errors, fields
-from pybernetes.machinery.auto_rollback import DEADLINE, ENABLED, STATE, WINDOW
+from pybernetes.contracts import auto_rollback
+from pybernetes.contracts.auto_rollback import DEADLINE, ENABLED, STATE, WINDOW
+from pybernetes.machinery import errors, fields
 
 from ...core.accounts import user_of
 from ...core.actions import Action, Create, Object, Patch

@@ -9,7 +9,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod, ResourceHealth, ResourceStatus
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.stop_order import is_sidecar
 

@@ -6,8 +6,8 @@ Source: CNCF's container-device-interface, SPEC.md.
 from collections.abc import Iterable, Iterator
 from dataclasses import field
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.environment import ConfigError
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod, ResourceHealth, ResourceStatus
-from pybernetes.machinery import device_claims
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_claims
 
 DeviceKey = tuple[str, str, str]
 """A device's identity: driver, pool and device name."""

@@ -6,7 +6,7 @@ Source: kubelet, pkg/kubelet/cm/dra/manager.go (GetResources).
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import Container, Pod
-from pybernetes.machinery import device_claims
+from pybernetes.rules import device_claims
 
 
 def requests(pod: Pod, container: Container) -> Iterator[tuple[str, str]]:

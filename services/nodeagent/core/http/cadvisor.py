@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.observed import Limits
 from ..pods.resize import limits_of

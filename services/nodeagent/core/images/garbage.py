@@ -6,7 +6,7 @@ Source: kubelet, pkg/kubelet/images/image_gc_manager.go.
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.observed import Image
 

@@ -8,8 +8,8 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.platforms import normalise
+from pybernetes.formats.platforms import normalise
+from pybernetes.primitives.dataclass import dataclass
 
 from .references import DIGEST
 

@@ -12,7 +12,7 @@ from dataclasses import field, replace
 from fnmatch import translate
 from typing import Any
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .references import HUB, Reference
 

@@ -6,7 +6,7 @@ Source: distribution, reference/regexp.go and normalize.go.
 import re
 from collections.abc import Iterable
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 HUB = "docker.io"
 OFFICIAL = "library/"

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.machinery.certificate_subjects import subject_of
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats.certificate_subjects import subject_of
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 if TYPE_CHECKING:
     from cryptography import x509

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Node, NodeCondition
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.host_ports import ANY_IP, Claim
+from pybernetes.rules.host_ports import ANY_IP, Claim
 
 from ..pods.admission import is_terminal
 

@@ -8,10 +8,12 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.machinery import names, node_agents, node_labels
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.platforms import go_architecture
+from pybernetes.contracts import node_agents
+from pybernetes.formats.platforms import go_architecture
+from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import node_labels
 
 EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 UNINITIALIZED: Final = "node.cloudprovider.kubernetes.io/uninitialized"

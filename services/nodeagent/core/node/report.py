@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from pybernetes.api.core_v1 import Node, NodeStatus
+from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import quantity, releases
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.platforms import go_architecture
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.observed import Handler, Image
 from ..resources.allocatable import allocatable

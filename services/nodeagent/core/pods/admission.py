@@ -9,10 +9,10 @@ from datetime import datetime
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod, PodStatus, Taint
-from pybernetes.machinery import host_ports
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.pod_resources import PODS, plus, requested
-from pybernetes.machinery.taints import tolerates
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import host_ports
+from pybernetes.rules.pod_resources import PODS, plus, requested
+from pybernetes.rules.taints import tolerates
 
 from ..resources.pressure import MEMORY
 from .critical import is_critical

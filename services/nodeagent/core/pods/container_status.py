@@ -20,7 +20,7 @@ from pybernetes.api.core_v1 import (
     ResourceStatus,
     VolumeMountStatus,
 )
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .admission import is_terminal
 from .observed import ContainerRun, Phase

@@ -23,7 +23,7 @@ from pybernetes.api.core_v1 import (
     Service,
 )
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .env_files import value_of
 from .service_links import service_variables

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..volumes.ephemeral import all_containers
 from .admission import is_terminal

@@ -4,8 +4,8 @@ Source: kubelet, pkg/kubelet/kubelet_pods.go (GeneratePodHostNameAndDomain, ensu
 """
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.dns_names import HOST_NAMES
+from pybernetes.contracts.dns_names import HOST_NAMES
+from pybernetes.primitives.dataclass import dataclass
 
 HOSTNAME_MAX = 63
 KERNEL_NAME_MAX = 64

@@ -6,7 +6,7 @@ Source: Kubernetes, pkg/securitycontext/util.go, pkg/volume/util/util.go (FsUser
 from collections.abc import Sequence
 
 from pybernetes.api.core_v1 import Container, Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

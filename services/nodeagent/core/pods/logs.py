@@ -6,7 +6,7 @@ Source: kubelet, pkg/kubelet/kuberuntime/logs/logs.go.
 from datetime import datetime
 
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from dataclasses import field, replace
 from datetime import datetime
 from enum import Enum
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 START_ERROR, START_ERROR_CODE = "StartError", 128
 """Reason and exit code of a run whose program could not be started. Source: containerd."""

@@ -5,7 +5,7 @@ from dataclasses import field
 from datetime import datetime
 
 from pybernetes.api.core_v1 import Pod, ResourceRequirements
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .observed import Limits, Observed
 from .probes import Health

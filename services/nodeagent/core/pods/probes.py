@@ -7,7 +7,7 @@ from dataclasses import replace
 from enum import Enum
 
 from pybernetes.api.core_v1 import Container, Probe
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 class Kind(Enum):

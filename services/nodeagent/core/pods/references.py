@@ -1,7 +1,7 @@
 """The API objects that a pod references and requires. Pure."""
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import pod_configuration
+from pybernetes.rules import pod_configuration
 
 
 def referenced_names(pod: Pod) -> tuple[set[str], set[str]]:

@@ -22,9 +22,9 @@ from pybernetes.api.core_v1 import (
     ResourceRequirements,
 )
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.pod_resources import CPU, MEMORY, requested
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import CPU, MEMORY, requested
 
 from ..resources.groups import container_values
 from .observed import ContainerRun, Limits, Observed, Phase

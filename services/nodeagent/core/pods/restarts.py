@@ -7,8 +7,8 @@ pkg/api/v1/pod/util.go (ContainerShouldRestart).
 from datetime import datetime, timedelta
 
 from pybernetes.api.core_v1 import Container, ContainerRestartRule, Pod
-from pybernetes.machinery.backoff import doubled_s
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.backoff import doubled_s
+from pybernetes.primitives.dataclass import dataclass
 
 from .observed import ContainerRun, Observed, Phase
 

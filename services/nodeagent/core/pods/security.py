@@ -4,7 +4,7 @@ Source: Kubernetes, pkg/securitycontext/util.go, pkg/kubelet/kuberuntime/securit
 """
 
 from pybernetes.api.core_v1 import AppArmorProfile, Container, Pod, SeccompProfile
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 UNCONFINED, RUNTIME_DEFAULT = "Unconfined", "RuntimeDefault"
 

@@ -18,8 +18,8 @@ from pybernetes.api.core_v1 import (
     PodStatus,
 )
 from pybernetes.machinery import quantity
-from pybernetes.machinery.pod_resources import CPU, requested
 from pybernetes.machinery.resource import Json
+from pybernetes.rules.pod_resources import CPU, requested
 
 from ..volumes.ephemeral import ephemeral
 from .admission import is_terminal

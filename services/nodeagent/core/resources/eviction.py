@@ -9,8 +9,8 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.pod_resources import limited, requested
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import limited, requested
 
 from ..node.stats import ContainerStats, FsStats, PodStats
 from ..pods.critical import is_critical

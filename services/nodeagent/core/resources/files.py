@@ -9,7 +9,7 @@ from dataclasses import fields
 from math import ceil, log2
 from typing import Any, Final, NamedTuple
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from .groups import SHARES_MAX, SHARES_MIN, Values
 

@@ -12,8 +12,8 @@ from dataclasses import field
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.pod_resources import CPU, MEMORY, limited, requested
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import CPU, MEMORY, limited, requested
 
 from ..pods.observed import Limits
 from ..pods.qos import qos_class

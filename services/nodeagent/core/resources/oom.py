@@ -6,7 +6,7 @@ Source: kubelet, pkg/kubelet/qos/policy.go.
 from typing import Final
 
 from pybernetes.api.core_v1 import Container, Pod
-from pybernetes.machinery.pod_resources import MEMORY, amounts, is_sidecar, requested
+from pybernetes.rules.pod_resources import MEMORY, amounts, is_sidecar, requested
 
 from ..pods.qos import qos_class
 

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..node.stats import (
     ClaimReference,

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from pybernetes.machinery import durations, quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 MEMORY: Final = "memory.available"
 PODS_MEMORY: Final = "allocatableMemory.available"

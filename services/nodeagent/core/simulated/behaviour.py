@@ -13,9 +13,9 @@ import msgspec
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import durations, labels, quantity
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
 
 from ..pods.stop_order import is_sidecar
 

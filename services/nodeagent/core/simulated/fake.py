@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.plan import Inputs
 from ..pods.restarts import Failure

@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod, PodStatus
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.container_status import Report
 from ..pods.decide import decide

@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 from uuid import UUID, uuid5
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.machinery import local_volumes, node_agents
-from pybernetes.machinery.node_labels import SIMULATED
+from pybernetes.contracts import local_volumes, node_agents
 from pybernetes.machinery.resource import Json
+from pybernetes.rules.node_labels import SIMULATED
 
 from ..node import report
 from ..node.conditions import Health, conditions

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import PodStatus
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from .behaviour import Behaviour, Rule
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import field
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 
 @dataclass(frozen=True, slots=True)

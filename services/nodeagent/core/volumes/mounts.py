@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 
 from pybernetes.api.core_v1 import Container, VolumeMount
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.environment import REFERENCE, ConfigError, expand
 from .kinds import Content, is_read_only

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pybernetes.api.core_v1 import Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.rules import volumes
 
 from ..pods.environment import NotMounted, References
 from .kinds import Csi, Host, Local, Remote

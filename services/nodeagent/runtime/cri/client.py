@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 import grpc
 import orjson
 
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.rpc.cri import v1_pb2_grpc as pb_grpc
 

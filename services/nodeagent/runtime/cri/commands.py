@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from pybernetes.component.pids import start_time
+from pybernetes.linux.pids import start_time
 
 from ..container_process import send_signal
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from ipaddress import IPv4Interface
 from pathlib import Path
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 RESULTS_DIR = Path("/run/pybernetes/cni")
 """The CNI result of each pod, by UID; shared by all agents of the host, like the plugin."""

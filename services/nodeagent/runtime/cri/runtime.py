@@ -16,7 +16,7 @@ import grpc
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import gone
+from pybernetes.linux.pids import gone
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.transport.tasks import TaskGroup
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import aiohttp
 
-from pybernetes.component.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ...privileges import is_root

@@ -13,7 +13,7 @@ import orjson
 from aiodocker import Docker as Docker
 from aiodocker.exceptions import DockerError as DockerError
 
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ...config import Config

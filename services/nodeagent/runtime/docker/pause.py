@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 import orjson
 
-from pybernetes.machinery.platforms import go_architecture
+from pybernetes.formats.platforms import go_architecture
 
 IMAGE = "pybernetes/pause:2"
 PROGRAM = "/pause"

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Any
 
-from pybernetes.component.pids import gone
+from pybernetes.linux.pids import gone
 from pybernetes.transport.tasks import TaskGroup
 
 from ..container_process import send_signal

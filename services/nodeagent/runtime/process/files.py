@@ -15,9 +15,9 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from pybernetes.component.files import replace_file
-from pybernetes.component.pids import start_time
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.linux.files import replace_file
+from pybernetes.linux.pids import start_time
+from pybernetes.primitives.dataclass import dataclass
 
 from ...core.pods.observed import (
     START_ERROR,

@@ -17,8 +17,8 @@ from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
-from pybernetes.component.netlink import Netlink
-from pybernetes.component.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
+from pybernetes.linux.netlink import Netlink
+from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults

@@ -2,7 +2,7 @@
 
 Inside them it has root's capabilities, and builds the same bridge and pod networks as a root agent.
 It does so for the agents and the proxy, which stay outside
-(`pybernetes.component.rootless_network`). Other processes open a pod's network namespace through
+(`pybernetes.linux.rootless_network`). Other processes open a pod's network namespace through
 /proc/PID/root, so all sandboxes end with this process.
 """
 
@@ -18,8 +18,8 @@ from typing import Any, NoReturn
 
 import orjson
 
-from pybernetes.component import rootless_network as protocol
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux import rootless_network as protocol
+from pybernetes.linux.netlink import Netlink
 
 from ..localhost import socket_inside
 from . import namespaces, network

@@ -5,7 +5,7 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from pybernetes.component.rootless_network import RootlessNetwork
+from pybernetes.linux.rootless_network import RootlessNetwork
 
 from ...config import Config
 from .files import PodFiles

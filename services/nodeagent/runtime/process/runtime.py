@@ -17,9 +17,9 @@ from hashlib import sha256
 from pathlib import Path
 
 from pybernetes.component.clock import Clock, SystemClock
-from pybernetes.component.pids import pidfd_open, terminate
-from pybernetes.component.rootless_network import RootlessNetwork, failure
 from pybernetes.component.timers import MovableClock
+from pybernetes.linux.pids import pidfd_open, terminate
+from pybernetes.linux.rootless_network import RootlessNetwork, failure
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.transport.tasks import TaskGroup
 

@@ -12,8 +12,8 @@ from collections.abc import Collection, Sequence
 from itertools import product
 from typing import Any, Final
 
-from pybernetes.machinery.memo import memoized
-from pybernetes.transport.memory_files import memory_file
+from pybernetes.linux.memory_files import memory_file
+from pybernetes.primitives.memo import memoized
 
 LIBRARY = "libseccomp.so.2"
 MACHINES: Final[dict[str, tuple[str, tuple[int, ...]]]] = {

@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 
-from pybernetes.component.pids import gone
+from pybernetes.linux.pids import gone
 
 from .files import RunFiles
 

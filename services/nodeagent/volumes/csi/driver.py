@@ -5,7 +5,7 @@ from typing import TypeVar
 
 import grpc
 
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.csi import v1_pb2 as pb
 from pybernetes.rpc.csi import v1_pb2_grpc as pb_grpc
 

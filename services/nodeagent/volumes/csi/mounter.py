@@ -22,7 +22,7 @@ import msgspec
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Secret
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
 from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.component.files import replace_file
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.csi import v1_pb2 as pb

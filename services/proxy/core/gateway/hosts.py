@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import Final, Generic, TypeVar
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from .messages import HttpError
 

@@ -4,7 +4,7 @@ import re
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
-from pybernetes.machinery.memo import memoized
+from pybernetes.primitives.memo import memoized
 
 from .messages import HttpError
 

@@ -6,8 +6,8 @@ from typing import Final
 from urllib.parse import parse_qsl, quote, unquote, unquote_to_bytes
 from weakref import WeakValueDictionary
 
-from pybernetes.machinery import regexps
-from pybernetes.machinery.cached import cached_property
+from pybernetes.formats import regexps
+from pybernetes.primitives.cached import cached_property
 
 from . import paths
 from .hosts import HostTable, parse_authority

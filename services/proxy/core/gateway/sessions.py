@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from email.utils import formatdate
 from typing import Final
 
-from pybernetes.machinery import regexps
-from pybernetes.machinery.memo import memoized
+from pybernetes.formats import regexps
+from pybernetes.primitives.memo import memoized
 
 from ..table import Backend
 from .messages import Origin, Request, value_of

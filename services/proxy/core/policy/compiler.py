@@ -11,8 +11,8 @@ from dataclasses import field
 from itertools import chain, count
 from typing import NamedTuple
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.labels import EVERYTHING, Selector
+from pybernetes.primitives.dataclass import dataclass
 
 from ..table import Backend, Front
 from . import elements

@@ -17,11 +17,11 @@ from pybernetes.api.networking_v1 import (
     NetworkPolicyPort,
     NetworkPolicySpec,
 )
+from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS, localhost_ports
 from pybernetes.machinery import labels
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.ingress_ports import LOCALHOST_HOSTS, localhost_ports
 from pybernetes.machinery.labels import Requirement, Selector
 from pybernetes.machinery.names import PORT_MAX
+from pybernetes.primitives.dataclass import dataclass
 
 from ..machines import external_ip, node_ip
 from ..table import TCP, UDP, Front

@@ -16,7 +16,7 @@ from functools import reduce
 from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
-from pybernetes.machinery.policy_table import PODS
+from pybernetes.contracts.policy_table import PODS
 
 from .. import firewall, nft
 from ..nft import CT_STATUS, DELETE_RULE, NEW_ELEMENTS, NEW_SET, STATUS_DNAT

@@ -7,10 +7,11 @@ from functools import partial
 from typing import Final
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.machinery import ingress_ports, names
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
+from pybernetes.contracts import ingress_ports
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
+from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
 from .objects import Infrastructure, Object

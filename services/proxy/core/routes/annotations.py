@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Canary, HeaderChanges, Policy, Redirect, Rule
 from . import authentication, policies, values

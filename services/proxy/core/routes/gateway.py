@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Final
 
-from pybernetes.machinery import published_ports
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import published_ports
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Listener, Port
 from . import listeners as listening

@@ -6,9 +6,9 @@ from dataclasses import replace
 from typing import Final
 
 from pybernetes.api.networking_v1 import HTTPIngressPath, Ingress, IngressBackend, IngressClass
-from pybernetes.machinery import ingress_annotations
-from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER, NGINX
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
+from pybernetes.contracts import ingress_annotations
+from pybernetes.contracts.ingress_annotations import CLASS, CONTROLLER, NGINX
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 
 from ..gateway.model import (
     Certificate,

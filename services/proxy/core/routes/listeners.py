@@ -5,8 +5,8 @@ from dataclasses import field
 from typing import Final
 
 from pybernetes.machinery import errors, labels
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.names import PORT_MAX
+from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Certificate, Listener, Rule, Target, VirtualHost
 from .matches import Rank

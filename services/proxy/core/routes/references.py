@@ -7,8 +7,8 @@ from typing import Final, Literal, NamedTuple, Protocol
 
 from pybernetes.api.core_v1 import Service, ServicePort
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.machinery import regexps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.formats import regexps
+from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Certificate
 from .objects import Object

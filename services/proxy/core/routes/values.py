@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
-from pybernetes.machinery.ingress_annotations import NGINX
+from pybernetes.contracts.ingress_annotations import NGINX
 
 from ..gateway import variables
 from .references import Invalid, checked_url

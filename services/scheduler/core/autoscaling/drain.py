@@ -13,8 +13,8 @@ from typing import Final
 from msgspec import structs
 
 from pybernetes.api.core_v1 import Node, Taint
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.node_autoscaling import TO_BE_DELETED
+from pybernetes.contracts.node_autoscaling import TO_BE_DELETED
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo, PodInfo
 from .simulation import Simulation, by_kind, workload

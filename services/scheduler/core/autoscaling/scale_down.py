@@ -22,15 +22,16 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, Pod, Taint
 from pybernetes.api.policy_v1 import PodDisruptionBudget
-from pybernetes.machinery import durations, local_volumes
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.node_autoscaling import (
+from pybernetes.contracts import local_volumes
+from pybernetes.contracts.node_autoscaling import (
     SAFE_TO_EVICT,
     SCALE_DOWN_DISABLED,
     SCALE_DOWN_FAILED,
 )
-from pybernetes.machinery.node_groups import NodeGroup
-from pybernetes.machinery.taints import tolerates
+from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.machinery import durations
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.taints import tolerates
 
 from ..cluster import Cluster
 from ..disruption_budgets import PdbIndex

@@ -11,8 +11,8 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.node_groups import NodeGroup
+from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import PodInfo
 from .drain import drain_taint, with_taints

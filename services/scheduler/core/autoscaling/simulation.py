@@ -8,7 +8,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.meta_v1 import OwnerReference
-from pybernetes.machinery.node_groups import NodeGroup
+from pybernetes.contracts.node_groups import NodeGroup
 
 from ..cluster import Cluster
 from ..framework import DEFAULT_NAME, NodeInfo, PodInfo, Profile, Rejection, scheduler_of

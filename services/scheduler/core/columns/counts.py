@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..pod_counts import Tally
 from .table import Codes, Ints, Table

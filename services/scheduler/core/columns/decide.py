@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..cluster import Cluster
 from ..framework import Filter, NodeInfo, PodInfo, Profile, Rejection

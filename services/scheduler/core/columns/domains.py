@@ -3,7 +3,7 @@
 import numpy as np
 
 from pybernetes.api.core_v1 import TopologySpreadConstraint
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import PodInfo
 from ..plugins.node_affinity import restricts_nodes

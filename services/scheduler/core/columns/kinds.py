@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import ByKind

@@ -3,7 +3,7 @@
 import numpy as np
 
 from pybernetes.api.core_v1 import NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm, Pod
-from pybernetes.machinery.node_selectors import matches
+from pybernetes.rules.node_selectors import matches
 
 from ..framework import SCORE_MAX, PodInfo
 from ..plugins.node_affinity import (

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import numpy as np
 
-from pybernetes.machinery.pod_resources import PODS
+from pybernetes.rules.pod_resources import PODS
 
 from ..framework import PodInfo
 from ..nominations import Nominations

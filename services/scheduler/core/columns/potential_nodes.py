@@ -6,7 +6,7 @@ from functools import partial
 
 import numpy as np
 
-from pybernetes.machinery.pod_resources import PODS
+from pybernetes.rules.pod_resources import PODS
 
 from ..cluster import Cluster
 from ..framework import NodeInfo, PodInfo, Profile

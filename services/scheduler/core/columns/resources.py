@@ -5,7 +5,7 @@ from functools import partial
 
 import numpy as np
 
-from pybernetes.machinery.pod_resources import ALWAYS_SCORED, PODS
+from pybernetes.rules.pod_resources import ALWAYS_SCORED, PODS
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo, Rejection
 from ..plugins.balanced_allocation import BalancedAllocation

@@ -7,8 +7,8 @@ from typing import TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.pod_resources import PODS
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import PODS
 
 from ..cluster import Cluster
 from ..framework import NodeInfo

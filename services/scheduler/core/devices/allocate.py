@@ -8,7 +8,7 @@ Source: structured/internal/incubating/allocator_incubating.go.
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo
 from . import capacity

@@ -6,8 +6,9 @@ from decimal import Decimal
 
 import msgspec
 
-from pybernetes.machinery import device_claims, quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery import quantity
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_claims
 
 from . import capacity
 from .constraints import Constraint

@@ -18,9 +18,10 @@ from pybernetes.api.resource_v1 import (
     ResourceClaim,
     ResourceClaimSpec,
 )
-from pybernetes.machinery import device_claims, quantity
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.pod_resources import Amounts
+from pybernetes.machinery import quantity
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_claims
+from pybernetes.rules.pod_resources import Amounts
 
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
 """The prefix of a DeviceClass's implicit extended resource name."""

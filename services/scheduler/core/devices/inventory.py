@@ -14,7 +14,7 @@ from pybernetes.api.resource_v1 import (
     ResourceClaim,
     ResourceSlice,
 )
-from pybernetes.machinery import device_claims
+from pybernetes.rules import device_claims
 
 from ..framework import NodeInfo, PodInfo
 from ..selectors import matches

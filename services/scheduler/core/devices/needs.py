@@ -5,7 +5,7 @@ from dataclasses import field
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo
 from .allocate import SearchBudget

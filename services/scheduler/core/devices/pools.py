@@ -12,7 +12,7 @@ from itertools import groupby
 
 from pybernetes.api.resource_v1 import Device, ResourceSlice
 from pybernetes.machinery import quantity
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo
 from .slices import Part, Slice

@@ -12,7 +12,7 @@ from pybernetes.api.resource_v1 import (
     ExactDeviceRequest,
     ResourceClaim,
 )
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 ALL = "All"
 

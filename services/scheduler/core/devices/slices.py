@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from pybernetes.api.core_v1 import NodeSelector
 from pybernetes.api.resource_v1 import Device, ResourceSlice, ResourceSliceSpec
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo
 from ..selectors import matches

@@ -6,7 +6,7 @@ Source: kube-scheduler plugins/noderesources/balanced_allocation.go.
 import math
 from collections.abc import Mapping, Sequence
 
-from pybernetes.machinery.pod_resources import ALWAYS_SCORED
+from pybernetes.rules.pod_resources import ALWAYS_SCORED
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..settings.arguments import NodeResourcesBalancedAllocationArgs

@@ -5,7 +5,7 @@ Source: kube-scheduler plugin of the same name.
 
 from collections.abc import Hashable, Iterator, Sequence
 
-from pybernetes.machinery.host_ports import collide
+from pybernetes.rules.host_ports import collide
 
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import Excess

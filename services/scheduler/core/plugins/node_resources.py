@@ -7,8 +7,8 @@ Source: kube-scheduler plugins/noderesources.
 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 
-from pybernetes.machinery.memo import memoized
-from pybernetes.machinery.pod_resources import ALWAYS_SCORED, PODS
+from pybernetes.primitives.memo import memoized
+from pybernetes.rules.pod_resources import ALWAYS_SCORED, PODS
 
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import Excess

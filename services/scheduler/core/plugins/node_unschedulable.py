@@ -6,7 +6,7 @@ Source: kube-scheduler plugin of the same name.
 from collections.abc import Hashable
 
 from pybernetes.api.core_v1 import Taint
-from pybernetes.machinery.taints import tolerates
+from pybernetes.rules.taints import tolerates
 
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 

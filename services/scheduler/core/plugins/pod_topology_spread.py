@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Protocol
 
 from pybernetes.api.core_v1 import Pod, TopologySpreadConstraint
 from pybernetes.machinery import labels
-from pybernetes.machinery.cached import cached_property
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.labels import Selector
+from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.dataclass import dataclass
 
 from ..cluster import Cluster
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection

@@ -13,7 +13,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import NodeAffinity, NodeSelectorTerm, TopologySpreadConstraint
 from pybernetes.machinery import durations, names
-from pybernetes.machinery.pod_resources import CPU, MEMORY
+from pybernetes.rules.pod_resources import CPU, MEMORY
 from pybernetes.schema.validate import duplicate, not_supported, required
 
 from .part import FieldErrors, Part, forbidden, invalid, within

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from dataclasses import field, replace
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing import linearizability
 from pybernetes.testing.linearizability import (
     CompareAndSet,

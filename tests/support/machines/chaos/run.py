@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import field
 from pathlib import Path
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from tests.support.chaos.check import is_settled
 from tests.support.chaos.workload import witnessed
 from tests.support.waiting import STALL_S, Progress

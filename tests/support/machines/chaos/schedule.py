@@ -3,7 +3,7 @@
 import random
 from collections.abc import Iterator, Sequence
 
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.primitives.dataclass import dataclass
 
 KILL, FREEZE, ISOLATE, CUT, ONE_WAY, REPLACE = KINDS = (
     *("kill", "freeze", "isolate", "cut", "cut one way", "replace"),

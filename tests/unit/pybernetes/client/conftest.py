@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from tests.support.objects import FakeObjects
 
 

@@ -14,7 +14,7 @@ from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SequentialIds
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
 from tests.support.objects import FakeObjects
 from tests.support.waiting import eventually

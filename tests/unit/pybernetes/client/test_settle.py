@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from pybernetes.client.settle import Components, NotSettledError, Round, components
-from pybernetes.component.progress import Progress, serve_progress
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.progress import Progress, serve_progress
+from pybernetes.component.rpc.server import RpcServer
 from tests.support.objects import FakeObjects
 
 

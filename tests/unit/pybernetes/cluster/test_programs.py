@@ -12,7 +12,7 @@ from tests.support.paths import ROOT
 TITLED = """
 import sys
 from pathlib import Path
-from pybernetes.component.process_title import set_process_title
+from pybernetes.linux.process_title import set_process_title
 set_process_title("node-1", sys.argv[1])
 print(Path("/proc/self/cmdline").read_text().rstrip("\\0"), Path("/proc/self/comm").read_text())
 """
@@ -29,7 +29,7 @@ def test_process_title_is_set(command: str) -> None:
 @pytest.mark.parametrize("title_bytes", [5, 600, 100_000])
 def test_a_title_leaves_the_c_environment_intact(title_bytes: int) -> None:
     program = (
-        "import os; from pybernetes.component.process_title import set_process_title;"
+        "import os; from pybernetes.linux.process_title import set_process_title;"
         f"set_process_title('node-1', 'x' * {title_bytes}); os.execv('/usr/bin/env', ['env', '-0'])"
     )
     variables = {b"SSL_CERT_FILE": b"company.pem", b"LC_ALL": b"C.UTF-8", b"EMPTY": b""}

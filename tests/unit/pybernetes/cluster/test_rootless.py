@@ -9,7 +9,7 @@ import pytest
 from pybernetes.cluster import plan, preflight
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.cluster.validation import validate
-from pybernetes.component.rootless_network import RootlessNetwork
+from pybernetes.linux.rootless_network import RootlessNetwork
 
 ISOLATED = ClusterSpec(Path("/data"), privileged=False, rootless_network="isolated")
 

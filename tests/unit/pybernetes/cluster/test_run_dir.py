@@ -9,7 +9,7 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component import pids
+from pybernetes.linux import pids
 
 SLEEPER = [sys.executable, "-c", "import time; time.sleep(600)"]
 IGNORES_SIGTERM = [

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from pybernetes.component import yaml_text
-from pybernetes.machinery import yaml_values
+from pybernetes.formats import yaml_values
 from pybernetes.testbed.manifests import objects
 
 HEAD = {"apiVersion": "v1", "kind": "ConfigMap"}

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import DECODED_AT_ONCE, ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.console.changes import Changes
 from pybernetes.console.core.model import Model
 from pybernetes.console.feeds import Feed

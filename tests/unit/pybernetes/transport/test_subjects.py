@@ -178,7 +178,7 @@ def test_client_identity_is_parsed_without_importing_cryptography() -> None:
     jane = named((NameOID.ORGANIZATION_NAME, "dev"), (NameOID.COMMON_NAME, "jane"))
     program = f"""
 import sys
-from pybernetes.component.rpc_server import _identity_of_certificate
+from pybernetes.component.rpc.server import _identity_of_certificate
 from pybernetes.services.apiserver.auth.authn import certificate_identity
 from pybernetes.transport.http2 import Peer
 from pybernetes.transport.identity import auth_context

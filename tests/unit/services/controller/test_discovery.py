@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.services.controller.discovery import DiscoveredResources
 from tests.support.objects import FakeObjects
 

@@ -5,7 +5,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SequentialIds
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
 from pybernetes.services.controller.core.actions import Batch, Create
 from pybernetes.services.controller.perform import Performer

@@ -18,10 +18,10 @@ from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.ports import free_port
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.netlink import Netlink
-from pybernetes.component.progress import Progress
-from pybernetes.component.rpc_channel import dial
-from pybernetes.machinery import host_ports
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.progress import Progress
+from pybernetes.linux.netlink import Netlink
+from pybernetes.rules import host_ports
 from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.compiler import Compiler
 from pybernetes.services.proxy.core.outliers import Outliers

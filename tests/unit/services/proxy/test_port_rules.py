@@ -5,7 +5,7 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 from pybernetes.services.proxy.core.table import Front
 from pybernetes.services.proxy.port_rules import RTM_GETRULE, RULES_MAX, PortRules
 from tests.support.own_network import own_network

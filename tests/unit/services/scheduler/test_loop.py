@@ -17,7 +17,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SequentialIds
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.services.scheduler.bind.cycle import BindingCycle

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import field
 
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ... import trees
 from . import evaluate

@@ -6,8 +6,8 @@ Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy/registry.go.
 from collections.abc import Mapping
 from typing import Final
 
-from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 
 from . import baseline, parts, restricted
 from .levels import BASELINE, LATEST, PRIVILEGED, Level

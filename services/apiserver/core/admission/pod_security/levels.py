@@ -10,8 +10,8 @@ from typing import Final
 
 from pybernetes.machinery import releases
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ...rules import checks
 

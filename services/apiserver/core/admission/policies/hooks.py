@@ -6,8 +6,8 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/gene
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, Generic, TypeVar
 
-from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.cached import cached_property
 
 from ... import trees
 from ..invocations import HookIndex

@@ -9,9 +9,9 @@ from typing import Any
 from pybernetes.cel.types import BOOL
 from pybernetes.cel.values import Object
 from pybernetes.machinery import patch as patches
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import apply, shapes, typed
 from pybernetes.schema.shapes import ATOMIC, Shape
 from pybernetes.schema.types import Type

@@ -8,8 +8,8 @@ from dataclasses import field
 from typing import Any, Final
 
 from pybernetes.cel.types import BOOL, NULL, STRING
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ... import trees
 from ..expressions import CONDITIONS_BUDGET, Compiler, Expression, Fault, OutOfBudget, Run, is_met

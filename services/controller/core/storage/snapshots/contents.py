@@ -6,9 +6,11 @@ from posixpath import dirname
 from typing import Final
 
 from pybernetes.api.core_v1 import PersistentVolume
-from pybernetes.machinery import local_volumes, timestamps, volumes
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import volumes
 
 from ...actions import Action, Create, Delete, Patch, tree_of
 from .. import sources

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from pybernetes.api.core_v1 import ObjectReference
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.machinery.local_volumes import SNAPSHOT_GROUP
+from pybernetes.contracts.local_volumes import SNAPSHOT_GROUP
 from pybernetes.machinery.resource import Json, Resource
 
 from ...actions import Object, Patch

@@ -6,9 +6,10 @@ from decimal import Decimal
 from typing import Final
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
-from pybernetes.machinery import local_volumes, quantity, timestamps
-from pybernetes.machinery.dataclass import dataclass
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery import quantity, timestamps
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 
 from ...actions import Action, Create, Delete, Patch, RecordEvent, WriteEvents
 from .. import sources

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from pybernetes.console.core import urls
+from pybernetes.contracts.ingress_ports import LOCALHOST_PORTS
 from pybernetes.diagnosis.core.gateway_objects import GROUP, kind_of
-from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Resource
 from tests.support.console_objects import model_of
 from tests.support.scenes import tree, typed

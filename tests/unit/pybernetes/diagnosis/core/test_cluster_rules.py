@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.contracts.local_volumes import PROVISIONER
 from pybernetes.diagnosis.core import diagnose, findings
 from pybernetes.diagnosis.core.findings import Ref
-from pybernetes.machinery.local_volumes import PROVISIONER
 from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, running
 
 UNSCHEDULABLE = condition("PodScheduled", "False", "Unschedulable", "0/1 nodes are available: x.")

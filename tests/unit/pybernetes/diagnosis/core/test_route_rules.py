@@ -3,9 +3,9 @@
 import msgspec
 import pytest
 
+from pybernetes.contracts.ingress_annotations import NGINX
 from pybernetes.diagnosis.core import gateway_objects, ingress_problems
 from pybernetes.diagnosis.core.snapshot import SecretContent
-from pybernetes.machinery.ingress_annotations import NGINX
 from pybernetes.machinery.resource import Resource
 from pybernetes.services.proxy.core.gateway.model import Certificate
 from pybernetes.services.proxy.core.routes.references import TlsSecret

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import yaml
 
-from pybernetes.machinery.metrics_targets import Target
+from pybernetes.contracts.metrics_targets import Target
 from pybernetes.operations.monitoring import configuration
 from tests.support.prometheus import alert_rules, dashboards
 

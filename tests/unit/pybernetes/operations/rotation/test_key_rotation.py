@@ -14,7 +14,8 @@ from pybernetes.cluster import plan
 from pybernetes.cluster.pki import issuer, phases, rotation_state
 from pybernetes.cluster.pki.phases import State
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.machinery import local_volumes, node_agents, timestamps
+from pybernetes.contracts import local_volumes, node_agents
+from pybernetes.machinery import timestamps
 from pybernetes.operations.machines import worker_certificates
 from pybernetes.operations.rotation import dependents, keys, sealing
 from pybernetes.services.apiserver.auth.signing import Signer

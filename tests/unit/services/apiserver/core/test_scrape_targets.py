@@ -1,6 +1,6 @@
 import pytest
 
-from pybernetes.machinery import metrics_targets, node_agents
+from pybernetes.contracts import metrics_targets, node_agents
 from pybernetes.services.apiserver.core.scrape_targets import groups
 
 

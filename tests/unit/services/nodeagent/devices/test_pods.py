@@ -13,7 +13,7 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.csi.registration_pb2 import PluginInfo
 from pybernetes.rpc.dra import v1_pb2
 from pybernetes.rpc.dra.health_pb2 import UNHEALTHY, DeviceHealth

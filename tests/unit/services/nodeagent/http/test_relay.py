@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.component.clock import FakeClock
-from pybernetes.machinery.metrics_targets import Target
+from pybernetes.contracts.metrics_targets import Target
 from pybernetes.services.nodeagent.http.relay import Relay
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Handler, Reply

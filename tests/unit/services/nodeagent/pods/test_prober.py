@@ -14,7 +14,7 @@ import pytest
 from pybernetes.api.core_v1 import Container, Probe
 from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.pods.prober import Prober

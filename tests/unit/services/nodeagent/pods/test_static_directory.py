@@ -12,7 +12,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.services.nodeagent import inotify
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.pods.manager import PodManager

@@ -9,7 +9,7 @@ import pytest
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.services.nodeagent.volumes.sources import Sources
 from tests.support.objects import FakeObjects
 

@@ -4,7 +4,7 @@ import dnslib
 import pytest
 from hypothesis import given, strategies
 
-from pybernetes.machinery import coredns
+from pybernetes.formats import coredns
 from pybernetes.services.proxy.core import wire
 from pybernetes.services.proxy.core.answers import Chase, Forward, Verdict, chase_response, decide
 from pybernetes.services.proxy.core.custom_names import CustomNames, forwarding_of

@@ -4,7 +4,7 @@ import dnslib
 import msgspec
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
 from pybernetes.services.proxy.core.answers import decide
 from pybernetes.services.proxy.core.policy.model import gateway_fronts
 from pybernetes.services.proxy.core.service_routes import PROXY_NAME_LABEL

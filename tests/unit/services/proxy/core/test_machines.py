@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.machinery import node_agents
+from pybernetes.contracts import node_agents
 from pybernetes.services.proxy.core import machines
 from pybernetes.services.proxy.core.machines import Path, Plan, Site, TunnelEnd
 

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import key_of
-from pybernetes.machinery.host_ports import Claim
+from pybernetes.rules.host_ports import Claim
 from pybernetes.services.proxy.core.compiler import Compiler, by_service
 from pybernetes.services.proxy.core.host_ports import NodeClaims
 from pybernetes.services.proxy.core.nodes import NodeInfo

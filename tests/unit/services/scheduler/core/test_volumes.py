@@ -7,7 +7,7 @@ import pytest
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import CSINode, StorageClass, VolumeAttachment
-from pybernetes.machinery import volumes as words
+from pybernetes.rules import volumes as words
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.node_volume_limits import NodeVolumeLimits

@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.machinery import fields, labels, local_volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery import fields, labels
 from pybernetes.services.apiserver.core.auth.default_roles import node_rules
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict, of_rules
 from pybernetes.services.apiserver.core.auth.node_authorizer import authorize

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from pybernetes.api.core_v1 import PodSpec, PodTemplateSpec
-from pybernetes.machinery.auto_rollback import (
+from pybernetes.contracts.auto_rollback import (
     DEADLINE,
     ENABLED,
     STATE,

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.machinery.quota import CLAIMS, PODS, SERVICES
+from pybernetes.rules.quota import CLAIMS, PODS, SERVICES
 from pybernetes.services.apiserver.core.writing import charging
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

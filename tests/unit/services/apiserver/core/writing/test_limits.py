@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.machinery.quota import CLAIMS, PODS
+from pybernetes.rules.quota import CLAIMS, PODS
 from pybernetes.services.apiserver.core.writing import limits
 
 

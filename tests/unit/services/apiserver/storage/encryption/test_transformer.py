@@ -9,7 +9,7 @@ import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.ids import SequentialIds
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.machinery.errors import Internal
 from pybernetes.rpc.kms import v2_pb2 as pb
 from pybernetes.rpc.kms import v2_pb2_grpc as pb_grpc

@@ -12,7 +12,7 @@ from cryptography import x509
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import FakeClock
-from pybernetes.machinery import signers
+from pybernetes.contracts import signers
 from pybernetes.services.controller.core.actions import Action, Delete, Patch, RecheckAt
 from pybernetes.services.controller.core.certificates import approval, cleaning, requests, signing
 from tests.support.certificate_requests import private_key, request_tree

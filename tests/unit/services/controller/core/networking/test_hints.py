@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions
-from pybernetes.machinery.node_labels import ZONE
+from pybernetes.rules.node_labels import ZONE
 from pybernetes.services.controller.core.actions import tree_of
 from pybernetes.services.controller.core.networking.hints import hinted, zone_shares
 

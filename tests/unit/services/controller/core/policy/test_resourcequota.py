@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from pybernetes.api.core_v1 import ResourceQuota
-from pybernetes.machinery.quota import PODS, SERVICES
+from pybernetes.rules.quota import PODS, SERVICES
 from pybernetes.services.controller.core.actions import Patch, RecheckAt
 from pybernetes.services.controller.core.policy import resourcequota
 from pybernetes.services.controller.core.policy.resourcequota import Charges, Observed

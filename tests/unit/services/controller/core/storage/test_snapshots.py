@@ -8,7 +8,8 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import PersistentVolume
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.rules import volumes
 from pybernetes.services.controller.core.actions import Patch, RecordEvent
 from pybernetes.services.controller.core.storage import claims
 from pybernetes.services.controller.core.storage.snapshots import contents, snapshots

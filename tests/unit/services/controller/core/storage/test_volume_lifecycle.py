@@ -7,7 +7,8 @@ import pytest
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
-from pybernetes.machinery import local_volumes, volumes
+from pybernetes.contracts import local_volumes
+from pybernetes.rules import volumes
 from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.storage import (
     attachment,

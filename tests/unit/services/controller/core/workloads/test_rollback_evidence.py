@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, Node, Pod, PodTemplateSpec, Secret
+from pybernetes.contracts.auto_rollback import OVER_QUOTA
 from pybernetes.machinery import errors
-from pybernetes.machinery.auto_rollback import OVER_QUOTA
 from pybernetes.services.controller.core.actions import Create
 from pybernetes.services.controller.core.workloads.rollback_evidence import (
     Revision,

@@ -10,7 +10,7 @@ from pybernetes.api.apiregistration_v1 import APIService
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import Service
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.services.controller.core.autoscaling.metrics import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import Sample
 from pybernetes.services.controller.discovery import DiscoveredResources

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import FakeClock
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.services.controller.config import Config
 from pybernetes.services.controller.loops.nodes.reachability import Reachability
 from tests.support.objects import FakeObjects

@@ -8,7 +8,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import healthz
+from pybernetes.formats import healthz
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.http.authorization import subresources
 from pybernetes.services.nodeagent.core.http.cadvisor import (

@@ -8,8 +8,8 @@ import pytest
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.component.config import ConfigError, parse
-from pybernetes.machinery.host_ports import Claim, decode, encode
 from pybernetes.machinery.resource import Json
+from pybernetes.rules.host_ports import Claim, decode, encode
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node import registration, report
 from pybernetes.services.nodeagent.core.node.conditions import Health, conditions, events

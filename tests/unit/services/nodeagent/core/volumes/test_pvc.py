@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
-from pybernetes.machinery import local_volumes
-from pybernetes.machinery import volumes as words
+from pybernetes.contracts import local_volumes
+from pybernetes.rules import volumes as words
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.core.volumes.contents import contents
 from pybernetes.services.nodeagent.core.volumes.csi import applies_fs_group

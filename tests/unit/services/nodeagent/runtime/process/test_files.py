@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.component.pids import start_time
+from pybernetes.linux.pids import start_time
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles, RunFiles
 
 BOOT = Path("/proc/sys/kernel/random/boot_id").read_text().strip()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.component.netlink import Netlink
+from pybernetes.linux.netlink import Netlink
 from pybernetes.services.nodeagent.runtime.process import network as network
 from tests.support.own_network import own_network
 

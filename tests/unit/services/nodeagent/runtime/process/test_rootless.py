@@ -4,7 +4,7 @@ import socket
 from pathlib import Path
 
 from pybernetes.api.core_v1 import GRPCAction
-from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.rpc.server import RpcServer
 from pybernetes.services.nodeagent.pods import grpc_probe
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 from pybernetes.services.nodeagent.runtime.process.rootless import warning

@@ -16,7 +16,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc.channel import dial
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.machinery import regexps
+from pybernetes.formats import regexps
 from pybernetes.services.proxy.core.gateway import filters
 from pybernetes.services.proxy.core.gateway.messages import HttpError, Origin, Request, trailers_of
 from pybernetes.services.proxy.core.gateway.model import (

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.networking_v1 import Ingress, IngressClass
-from pybernetes.machinery import ingress_annotations, ingress_ports
+from pybernetes.contracts import ingress_annotations, ingress_ports
 from pybernetes.machinery.resource import Json
 from pybernetes.services.proxy.core.gateway.messages import Request
 from pybernetes.services.proxy.core.gateway.model import (

@@ -9,14 +9,14 @@ import pytest
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
-from pybernetes.machinery import local_volumes
-from pybernetes.machinery.node_autoscaling import (
+from pybernetes.contracts import local_volumes
+from pybernetes.contracts.node_autoscaling import (
     SAFE_TO_EVICT,
     SCALE_DOWN_DISABLED,
     SCALE_DOWN_FAILED,
     TO_BE_DELETED,
 )
-from pybernetes.machinery.node_groups import NodeGroup
+from pybernetes.contracts.node_groups import NodeGroup
 from pybernetes.services.scheduler.core.autoscaling import scale_down, scale_up
 from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy, ScaleDown
 from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp

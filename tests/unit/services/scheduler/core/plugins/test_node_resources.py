@@ -1,6 +1,6 @@
 """NodeResourcesFit, NodeResourcesBalancedAllocation, and a pod's effective requests."""
 
-from pybernetes.machinery.pod_resources import requested
+from pybernetes.rules.pod_resources import requested
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.balanced_allocation import BalancedAllocation
 from pybernetes.services.scheduler.core.plugins.node_resources import NodeResourcesFit

@@ -1,0 +1,1 @@
+"""The gRPC servers and channels of the services, on either transport."""

@@ -1,0 +1,138 @@
+"""gRPC channels to other services: TLS, keepalive, message sizes, fast reconnection."""
+
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import cast
+
+import grpc
+
+from pybernetes.transport.ca_bundles import CaBundle
+from pybernetes.transport.limits import CLIENT_LIMITS, FAILOVER_LIMITS, Limits
+from pybernetes.transport.targets import Targets, is_list
+
+from ..tls import TlsFiles, key_pair, rpc_client_ssl_context
+from .server import MESSAGE_BYTES_MAX
+from .transports import Pair, chosen_pair
+
+RECONNECT_MIN_MS = 100
+RECONNECT_MAX_MS = 1_000
+"""Clients must reconnect to a restarted service within a second."""
+
+
+def dial(
+    target: str,
+    tls: TlsFiles | Path | None,
+    *,
+    server_name: str | None = None,
+    pair: Pair | None = None,
+    keepalive: bool = True,
+    limits: Limits | None = None,
+) -> grpc.aio.Channel:
+    """Return a channel to `host:port`, or to the first responding server of several.
+
+    Several servers are given comma-separated, or in a file, `file:PATH`: one on each line,
+    preferred first. The file is read at each connection; while it is missing or damaged, the last
+    list is used.
+
+    `tls` may be a CA file alone, for a client without a certificate. `server_name` replaces the
+    host name in certificate verification. A certificate that is replaced on disk is used for new
+    calls within a second. The caller closes the channel.
+
+    `keepalive` must be False for a third party's server: by default, gRPC servers close a
+    connection that is pinged more than once in five minutes. Unix sockets, where CSI, DRA, CRI and
+    KMS plugins listen, are never pinged.
+    """
+    limits = limits or (FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS)
+    if not keepalive or target.startswith("unix:"):
+        limits = replace(limits, keepalive_s=None)
+    if (pair or chosen_pair()) is Pair.GRPCIO:
+        return _dial_grpcio(target, tls, server_name, limits)
+    from pybernetes.transport.channel import Channel
+
+    channel = Channel(
+        target,
+        tls=None if tls is None else _context_loader(tls),
+        server_name=server_name,
+        receive_max=MESSAGE_BYTES_MAX,
+        send_max=MESSAGE_BYTES_MAX,
+        limits=limits,
+    )
+    return cast("grpc.aio.Channel", channel)
+
+
+def renew(channel: grpc.aio.Channel) -> None:
+    """Make later calls use a new connection; with grpc.aio this takes up to a second."""
+    if (connector := getattr(channel, "connector", None)) is not None:
+        connector.renew()
+
+
+def fail_over(channel: grpc.aio.Channel) -> None:
+    """Send new calls to another of the channel's servers, if there is one that responds."""
+    if (method := getattr(channel, "fail_over", None)) is not None:
+        method()
+
+
+def _context_loader(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
+    """Return a function that reloads the TLS files, keeping the last good context on errors."""
+    latest = [rpc_client_ssl_context(tls)]
+
+    def read() -> ssl.SSLContext:
+        with suppress(OSError):  # includes ssl.SSLError
+            latest[0] = rpc_client_ssl_context(tls)
+        return latest[0]
+
+    return read
+
+
+def _dial_grpcio(
+    target: str, tls: TlsFiles | Path | None, server_name: str | None, limits: Limits
+) -> grpc.aio.Channel:
+    if is_list(target):
+        from .grpcio_failover import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, FailoverChannel
+
+        if limits.keepalive_s is not None:
+            limits = replace(
+                limits, keepalive_s=KEEPALIVE_S, keepalive_timeout_s=KEEPALIVE_TIMEOUT_S
+            )
+        failover = FailoverChannel(
+            Targets(target), lambda address: _dial_grpcio(address, tls, server_name, limits)
+        )
+        return cast("grpc.aio.Channel", failover)
+    options: list[tuple[str, str | int]] = [
+        ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
+        ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
+        ("grpc.initial_reconnect_backoff_ms", RECONNECT_MIN_MS),
+        # Despite its name, this is how long a connection attempt may take.
+        ("grpc.min_reconnect_backoff_ms", round(limits.connect_timeout_s * 1_000)),
+        ("grpc.max_reconnect_backoff_ms", RECONNECT_MAX_MS),
+        ("grpc.enable_http_proxy", 0),
+        ("grpc.use_local_subchannel_pool", 1),
+    ]
+    if limits.keepalive_s is not None:
+        options += [
+            ("grpc.keepalive_time_ms", round(limits.keepalive_s * 1_000)),
+            ("grpc.keepalive_timeout_ms", round(limits.keepalive_timeout_s * 1_000)),
+            ("grpc.http2.ping_timeout_ms", round(limits.keepalive_timeout_s * 1_000)),
+            ("grpc.keepalive_permit_without_calls", 1),
+            ("grpc.http2.max_pings_without_data", 0),
+        ]
+    if server_name is not None:
+        options.append(("grpc.ssl_target_name_override", server_name))
+    if tls is None:
+        return grpc.aio.insecure_channel(target, options=options)
+    from .grpcio_channel import RenewingChannel
+
+    bundle = CaBundle(tls if isinstance(tls, Path) else tls.ca)
+    pair = None if isinstance(tls, Path) else key_pair(tls.cert, tls.key)
+
+    def read() -> tuple[bytes, ...]:
+        return (bundle.newest(), *reversed(pair.newest() if pair else ()))  # CA, key, certificate
+
+    def open_channel(pem: tuple[bytes, ...]) -> grpc.aio.Channel:
+        return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*pem), options)
+
+    renewing = RenewingChannel(read, open_channel)
+    return cast("grpc.aio.Channel", renewing)

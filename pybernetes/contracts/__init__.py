@@ -1,0 +1,1 @@
+"""The annotations, names and settings through which our own services and commands cooperate."""

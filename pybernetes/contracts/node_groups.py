@@ -1,0 +1,43 @@
+"""Node groups: numbered nodes that are created from one template."""
+
+from collections.abc import Callable, Set
+from itertools import count
+
+from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class NodeGroup:
+    """A group at one moment. Its nodes 1 to `minimum` are never added or removed."""
+
+    name: str
+    minimum: int
+    maximum: int
+    members: Set[int]
+    """The numbers of its nodes, including those that are starting."""
+    template: Callable[[int], Json]
+    """Returns the Node of a number, as it is once it has started."""
+    zones: int = 1
+    """The number of zones, which consecutive numbers take in turn."""
+    leaving: Set[int] = frozenset()
+    """The numbers of removed nodes that are not cleaned up yet. They count towards `maximum`."""
+
+    def node_name(self, number: int) -> str:
+        return f"{self.name}-{number}"
+
+    def has(self, node: str) -> bool:
+        group, _, number = node.rpartition("-")
+        return group == self.name and number.isdecimal() and int(number) in self.members
+
+    def next_numbers(self, added: Set[int]) -> list[int]:
+        """Return the lowest free number of each zone, in order, regardless of `maximum`."""
+        taken = self._taken(added)
+        zones = (count(zone + 1, self.zones) for zone in range(self.zones))
+        return sorted(next(n for n in zone if n not in taken) for zone in zones)
+
+    def is_full(self, added: Set[int]) -> bool:
+        return len(self._taken(added)) >= self.maximum
+
+    def _taken(self, added: Set[int]) -> set[int]:
+        return {*range(1, self.minimum + 1), *self.members, *self.leaving, *added}

@@ -1,0 +1,1 @@
+"""Pure readers and writers of external formats, such as YAML, cron schedules and Corefiles."""

@@ -1,0 +1,256 @@
+"""The part of CoreDNS' configuration that cluster DNS supports: `rewrite name`, `hosts`, `forward`.
+
+The proxy applies it, and the API server warns of the rest. Names are in lower case and end in a
+dot. Source: coredns.io/plugins.
+
+Differs: a faulty directive is skipped, where CoreDNS refuses the whole Corefile. Every server block
+also resolves the cluster's names and forwards others, and `hosts` always falls through.
+"""
+
+import ipaddress
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import field
+from typing import Final, NamedTuple
+
+from pybernetes.machinery.names import PORT_MAX
+from pybernetes.primitives.dataclass import dataclass
+
+from . import corefile, regexps
+from .corefile import Directive
+
+CHARACTERS_MAX: Final = 128 << 10
+PLUGINS_MAX: Final = 500
+"""Each counts once for every zone of its block. An uncached query may have to pass them all."""
+REGEXP_BYTES_MAX: Final = 32 << 10
+SERVERS_MAX: Final = 3
+WARNINGS_MAX: Final = 20
+WARNING_CHARACTERS_MAX: Final = 250
+ROOT: Final = "."
+DNS_PORT: Final = 53
+
+Server = tuple[str, int]
+
+_BUILT_IN: Final = ("errors", "loadbalance", "loop", "reload")
+_ITSELF: Final = ("127.0.0.1", DNS_PORT)
+"""In the pod of CoreDNS, this is CoreDNS."""
+_NAME: Final = re.compile(r"\.|(?=.{,254}$)(?:[a-z0-9_-]{1,63}\.)+")
+_WITH_PORT: Final = re.compile(r"(?:\[(.+)\]|([^:]+)):([0-9]{1,5})")
+_GROUP: Final = re.compile(r"\{([0-9]{1,3})\}")
+
+
+class Rewrite(NamedTuple):
+    """A `rewrite name` rule."""
+
+    apply: Callable[[str], str | None]
+    """Returns the new name, or None if the rule does not match."""
+    is_last: bool
+
+
+@dataclass(slots=True)
+class Block:
+    """The settings for one zone."""
+
+    rewrites: list[Rewrite] = field(default_factory=list)
+    hosts: dict[str, list[str]] = field(default_factory=dict)
+    forwards: dict[str, tuple[Server, ...]] = field(default_factory=dict)
+    """Servers by domain; none stands for the host's."""
+
+
+class Settings(NamedTuple):
+    """The content of a ConfigMap."""
+
+    blocks: list[tuple[str, Block]]
+    """Each zone with its settings; it can occur more than once."""
+    warnings: list[str]
+    """What is ignored, and why."""
+
+
+def parse(data: Mapping[str, str]) -> Settings:
+    """Parse the data of a ConfigMap. Raises ValueError for bad syntax, or beyond a limit."""
+    if sum(map(len, data.values())) > CHARACTERS_MAX:
+        raise ValueError(f"data: must have at most {CHARACTERS_MAX} characters")
+    reader = _Reader()
+    for key, text in sorted(data.items()):
+        reader.read(key, text)
+    warnings = reader.warnings
+    if len(warnings) > WARNINGS_MAX:
+        warnings[WARNINGS_MAX:] = [f"data: {len(warnings) - WARNINGS_MAX} more lines are ignored"]
+    return Settings(reader.blocks, warnings)
+
+
+def parse_server(text: str) -> Server:
+    """Parse `IP` or `IP:PORT`. Raises ValueError."""
+    match = _WITH_PORT.fullmatch(text)
+    host, port = (match[1] or match[2], int(match[3])) if match else (text, DNS_PORT)
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        raise ValueError(f"{text!r} is not an IP address or IP:port") from None
+    if address.is_unspecified or address.is_multicast or not 0 < port <= PORT_MAX:
+        raise ValueError(f"{text!r} cannot be the address of a server")
+    return str(address), port
+
+
+class _Reader:
+    def __init__(self) -> None:
+        self.blocks: list[tuple[str, Block]] = []
+        self.warnings: list[str] = []
+        self._key = ""
+        self._plugins = 0
+
+    def read(self, key: str, text: str) -> None:
+        self._key = key
+        if key != "Corefile" and not key.endswith((".override", ".server")):
+            self.warnings.append(f"data[{key}]: ignored: not Corefile, *.override or *.server")
+            return
+        try:
+            directives = corefile.parse(text)
+            if key.endswith(".override") and directives:
+                directives = [Directive(1, [ROOT], directives)]
+            for server in directives:
+                self._server(server)
+        except ValueError as error:
+            raise ValueError(f"data[{key}]: {error}") from error
+
+    def _server(self, server: Directive) -> None:
+        if _is_custom_import(server):
+            return
+        try:
+            if not server.block:
+                raise ValueError("expected `ZONE {` and plugins; a plugin alone goes in *.override")
+            zones = [_zone(each) for each in " ".join(server.words).replace(",", " ").split()]
+        except ValueError as error:
+            self._warn(server, str(error))
+            return
+        block = Block()
+        self.blocks += ((zone, block) for zone in dict.fromkeys(zones))
+        self._plugins += max(1, len(zones)) * len(server.block)
+        if self._plugins > PLUGINS_MAX:
+            raise ValueError(f"the ConfigMap must have at most {PLUGINS_MAX} plugins")
+        for plugin in server.block:
+            try:
+                self._plugin(plugin, block)
+            except regexps.RegexpError as error:  # each one that is too large takes long to compile
+                raise ValueError(f"line {plugin.line}: {error}") from error
+            except ValueError as error:
+                self._warn(plugin, str(error))
+
+    def _plugin(self, plugin: Directive, block: Block) -> None:
+        match plugin.words:
+            case ["rewrite", *words]:
+                words += (word for each in plugin.block for word in each.words)
+                block.rewrites.append(_rewrite(words))
+                if "answer" in words and "value" in words[words.index("answer") :]:
+                    self._warn(plugin._replace(words=["answer value"]), "it is not supported")
+            case ["hosts", *words]:
+                self._hosts(plugin, words, block)
+            case ["forward", *words]:
+                self._options(plugin)
+                block.forwards |= _forward(words)
+            case ["kubernetes", *zones]:
+                if sum(not each.rstrip(".").endswith(".arpa") for each in zones) > 1:
+                    raise ValueError("the cluster has one domain; use `rewrite name suffix`")
+                self._options(plugin, "pods insecure", "fallthrough in-addr.arpa ip6.arpa")
+            case [name, *_] if name not in _BUILT_IN and not _is_custom_import(plugin):
+                raise ValueError("cluster DNS supports only rewrite, hosts and forward")
+
+    def _options(self, plugin: Directive, *built_in: str) -> None:
+        for option in plugin.block:
+            if " ".join(option.words) not in built_in:
+                self._warn(option, f"this option of {plugin.words[0]} is not supported")
+
+    def _hosts(self, plugin: Directive, words: list[str], block: Block) -> None:
+        if words:
+            self._warn(plugin._replace(words=[" ".join(words)]), "hosts takes no file or zones")
+        for entry in plugin.block:
+            address, *hosts = entry.words
+            try:
+                if address in ("ttl", "fallthrough_unsupported"):
+                    raise ValueError("this option of hosts is not supported")
+                if address not in ("fallthrough", "no_reverse", "reload"):
+                    address = str(ipaddress.ip_address(address))
+                    if not hosts:
+                        raise ValueError("expected `ADDRESS NAME...`")
+                    for name in [*map(_name, hosts)]:
+                        block.hosts.setdefault(name, []).append(address)
+            except ValueError as error:
+                self._warn(entry, str(error))
+
+    def _warn(self, directive: Directive, reason: str) -> None:
+        text = f"line {directive.line}: {directive.words[0]!r} is ignored: {reason}"
+        self.warnings.append(f"data[{self._key}]: {text[:WARNING_CHARACTERS_MAX]}")
+
+
+def _is_custom_import(directive: Directive) -> bool:
+    words = directive.words
+    return words[0] == "import" and words[-1].endswith(("/*.override", "/*.server"))
+
+
+def _absolute(text: str) -> str:
+    return f"{text.lower().removesuffix('.')}."
+
+
+def _name(text: str) -> str:
+    if not _NAME.fullmatch(name := _absolute(text)):
+        raise ValueError(f"{text!r} is not a domain name")
+    return name
+
+
+def _zone(text: str) -> str:
+    if ":" in (name := text.removeprefix("dns://").removesuffix(f":{DNS_PORT}")):
+        raise ValueError(f"only plain DNS on port {DNS_PORT} is served")
+    return _name(name)
+
+
+def _forward(words: list[str]) -> dict[str, tuple[Server, ...]]:
+    if not 1 <= len(words) - 1 <= SERVERS_MAX:
+        raise ValueError(f"expected a domain and 1 to {SERVERS_MAX} servers")
+    if words[1:] == ["/etc/resolv.conf"]:
+        return {_name(words[0]): ()}
+    servers = tuple(parse_server(each.removeprefix("dns://")) for each in words[1:])
+    return {} if _ITSELF in servers else {_name(words[0]): servers}
+
+
+def _rewrite(words: list[str]) -> Rewrite:
+    """Answers always get the question's name, which is what `answer name` is written for."""
+    is_last = words[:1] != ["continue"]
+    match words[1:] if words[:1] in (["stop"], ["continue"]) else words:
+        case ["name", old, new]:
+            return Rewrite(_renamer("exact", old, new), is_last)
+        case ["name", kind, old, new, *answer] if answer[:1] in ([], ["answer"]):
+            return Rewrite(_renamer(kind.lower(), old, new), is_last)
+    raise ValueError("only `rewrite [stop|continue] name [TYPE] FROM TO [answer ...]` is supported")
+
+
+def _renamer(kind: str, old: str, new: str) -> Callable[[str], str | None]:
+    if kind == "exact":
+        return {_name(old): _name(new)}.get
+    if kind == "regex":
+        return _regex_renamer(old, _absolute(new))
+    old, new = _absolute(old), _absolute(new)
+    if kind == "prefix":
+        return lambda name: new + name.removeprefix(old) if name.startswith(old) else None
+    if kind == "suffix":
+        return lambda name: name.removesuffix(old) + new if name.endswith(old) else None
+    if kind == "substring":
+        return lambda name: name.replace(old, new) if old in name else None
+    raise ValueError(f"{kind!r} is not exact, prefix, suffix, substring or regex")
+
+
+def _regex_renamer(pattern: str, template: str) -> Callable[[str], str | None]:
+    if "\\p" in pattern.lower():  # slow to compile
+        raise ValueError("Unicode classes are not supported, because names are ASCII")
+    regexp = regexps.compile(pattern)
+    if not regexps.fits(pattern, REGEXP_BYTES_MAX):
+        raise regexps.RegexpError("the regular expression is too large")
+    _name(_GROUP.sub("x", template))
+    if any(int(each) > regexp.groups for each in _GROUP.findall(template)):
+        raise ValueError(f"{template!r} refers to a group that the regular expression lacks")
+
+    def rename(name: str) -> str | None:
+        if (match := regexp.search(name)) is None:
+            return None
+        return _GROUP.sub(lambda group: match.group(int(group[1])) or "", template)
+
+    return rename

@@ -1,0 +1,116 @@
+"""Client of the process that holds a rootless cluster's user and network namespaces.
+
+The services stay on the host's network. A socket keeps the namespace in which it was created, so
+they get their sockets for the pod network from that process (`network_holder.py` of the node
+agent). Pods and Services have the same addresses in 127/8 as without the namespaces.
+
+A request and its response are one JSON message each, on a Unix socket. The holder outlives an
+upgrade of the package, so the messages must stay compatible. Every call blocks, for microseconds
+unless it changes links.
+"""
+
+import errno
+import os
+import socket
+from contextlib import AbstractContextManager
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import Any, Final
+
+import orjson
+
+from pybernetes.primitives.dataclass import dataclass
+
+from .files import socket_address
+
+SOCKET: Final = "network.sock"
+FAILURE: Final = "network.failure"
+"""The file that records why the kernel refused to create the namespaces; written instead of
+starting a holder.
+"""
+MESSAGE_BYTES_MAX: Final = 1 << 14
+SOCKETS_MAX: Final = 32
+"""The maximum number of sockets per response."""
+TIMEOUT_S: Final = 30.0
+
+UNPRIVILEGED_PORT_START: Final = 1024
+HOST_PORT_OFFSET: Final = 64_000
+"""The offset added to privileged Service ports on the host: 80 becomes 64080."""
+NODE_HOST_NUMBER: Final = 1
+"""The last byte of every node IP; no pod IP uses it."""
+
+
+def port_on_host(port: int) -> int:
+    """Return the port at which the host reaches a port of a cluster IP."""
+    return port if port >= UNPRIVILEGED_PORT_START else port + HOST_PORT_OFFSET
+
+
+def socket_path(directory: Path) -> AbstractContextManager[str]:
+    """Yield a path of the holder's socket that is short enough for bind(2) and connect(2)."""
+    return socket_address(directory / SOCKET)
+
+
+def failure(directory: Path | None) -> str:
+    """Return why creating the namespaces failed; empty if it succeeded or was not tried."""
+    try:
+        return "" if directory is None else (directory / FAILURE).read_text()
+    except FileNotFoundError:
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class RootlessNetwork:
+    """The pod network of a rootless cluster."""
+
+    directory: Path
+    pods: IPv4Network
+    services: IPv4Network
+
+    @classmethod
+    def find(cls, directory: Path | None, pods: str, services: str) -> "RootlessNetwork | None":
+        """Return the network of the holder in `directory`; None if pods share the host's."""
+        if directory is None or failure(directory):
+            return None
+        return cls(directory, IPv4Network(pods), IPv4Network(services))
+
+    def has(self, host: str) -> bool:
+        """Return whether `host` is a pod or Service IP. Node IPs are on the host."""
+        try:
+            packed = socket.inet_pton(socket.AF_INET, host)
+        except (OSError, ValueError):
+            return False
+        number = int.from_bytes(packed)
+        is_pod = _contains(self.pods, number) and packed[-1] != NODE_HOST_NUMBER
+        return is_pod or _contains(self.services, number)
+
+    def sockets(
+        self, kind: int, count: int = 1, family: int = socket.AF_INET, protocol: int = 0
+    ) -> list[socket.socket]:
+        """Return new non-blocking sockets in the bridge's network namespace. Raises OSError."""
+        arguments = {"family": family, "kind": kind, "protocol": protocol, "count": count}
+        return self.call("sockets", **arguments)[1]
+
+    def call(self, verb: str, **arguments: object) -> tuple[dict[str, Any], list[socket.socket]]:
+        """Return the holder's response and the sockets that came with it. Raises OSError."""
+        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as holder:
+            holder.settimeout(TIMEOUT_S)
+            with socket_path(self.directory) as path:
+                holder.connect(path)
+            holder.send(orjson.dumps({"verb": verb, **arguments}))
+            message, descriptors, flags, _ = socket.recv_fds(holder, MESSAGE_BYTES_MAX, SOCKETS_MAX)
+        received = [socket.socket(fileno=each) for each in descriptors]
+        for each in received:
+            each.set_inheritable(False)
+            each.setblocking(False)
+        if not message:
+            raise ConnectionResetError(errno.ECONNRESET, "the pod network's process has exited")
+        if flags & socket.MSG_CTRUNC and not received:
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        response: dict[str, Any] = orjson.loads(message)
+        if "errno" in response:
+            raise OSError(response["errno"], response["strerror"])
+        return response, received
+
+
+def _contains(network: IPv4Network, number: int) -> bool:
+    return number & int(network.netmask) == int(network.network_address)

@@ -1,0 +1,72 @@
+"""Returns unused memory to the operating system."""
+
+import asyncio
+import ctypes
+import gc
+import time
+from contextlib import suppress
+
+from pybernetes.primitives.memo import forget_memoized
+
+SETTLED_AFTER_S = 5.0
+"""The time after which a service's startup is considered complete."""
+TRIMMED_EVERY_S = 60.0
+"""The heap trim interval. A trim takes a few milliseconds in a 100 MiB process."""
+
+COLLECTING_SHARE = 0.0002
+"""The share of time for full garbage collections.
+
+The collector's own thresholds count objects, so it rarely frees the few large ones in cycles, such
+as the body of a cancelled request.
+"""
+
+_MADV_DONTNEED = 4
+
+
+async def release_periodically() -> None:
+    """Release startup-only memory, then trim the heap periodically until cancelled.
+
+    Otherwise a service that has loaded 10,000 objects at once would keep 50% more memory.
+    """
+    await asyncio.sleep(SETTLED_AFTER_S)
+    release()
+    collect_at_s = 0.0
+    while True:
+        await asyncio.sleep(TRIMMED_EVERY_S)
+        forget_memoized()
+        if time.monotonic() >= collect_at_s:
+            started_s = time.thread_time()
+            gc.collect()
+            collect_at_s = time.monotonic() + (time.thread_time() - started_s) / COLLECTING_SHARE
+        _trim()
+
+
+def release() -> None:
+    """Release clean file-backed pages of programs and libraries, and free heap memory."""
+    with suppress(OSError):  # /proc/self/smaps is not available everywhere
+        _drop_pages()
+    _trim()
+
+
+def _drop_pages() -> None:
+    """Drop clean, read-only file mappings; the kernel reloads their pages on demand.
+
+    Writable mappings stay, as do read-only ones that were modified when they were loaded.
+    """
+    libc = ctypes.CDLL(None)
+    with open("/proc/self/smaps") as smaps:  # read line by line, because the file is large
+        addresses, is_constant = "", False
+        for line in smaps:
+            name, value, *rest = line.split(maxsplit=5)
+            if not name.endswith(":"):
+                addresses, is_constant = name, "w" not in value and rest[-1].startswith("/")
+            elif name == "Anonymous:" and value == "0" and is_constant:
+                start, end = (int(each, 16) for each in addresses.split("-"))
+                libc.madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), _MADV_DONTNEED)
+
+
+def _trim() -> None:
+    """Return free heap memory to the operating system."""
+    libc = ctypes.CDLL(None)
+    if hasattr(libc, "malloc_trim"):  # glibc only
+        libc.malloc_trim(0)

@@ -1,0 +1,1 @@
+"""Kubernetes' rules that several services apply, such as taints and quotas (component-helpers)."""

@@ -1,0 +1,352 @@
+"""Computes the ResourceQuota usage of objects.
+
+It works on JSON trees so that quota admission and the quota controller compute the same usage.
+Source: Kubernetes pkg/quota/v1/evaluator/core.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import datetime, timedelta
+from typing import Any
+
+from pybernetes.machinery import quantity, timestamps
+from pybernetes.machinery.resource import Json
+
+Amounts = dict[str, str]
+"""Resource name to quantity in canonical form."""
+
+GroupResource = tuple[str, str]
+"""Group and plural of a resource."""
+
+PODS: GroupResource = ("", "pods")
+CLAIMS: GroupResource = ("", "persistentvolumeclaims")
+SERVICES: GroupResource = ("", "services")
+DEVICE_CLAIMS: GroupResource = ("resource.k8s.io", "resourceclaims")
+
+_COUNT = "count/"
+_SIMPLE = frozenset({"configmaps", "resourcequotas", "replicationcontrollers", "secrets"})
+"""Resources that can be counted by their bare name, too."""
+_COMPUTE = ("cpu", "memory", "ephemeral-storage")
+_POD_KEYS = frozenset({"pods", *_COMPUTE}) | {
+    f"{kind}.{name}" for kind in ("requests", "limits") for name in _COMPUTE
+}
+_SERVICE_KEYS = frozenset({"services", "services.nodeports", "services.loadbalancers"})
+_PVC_KEYS = frozenset({"persistentvolumeclaims", "requests.storage"})
+_BY_CLASS = ".storageclass.storage.k8s.io/"
+_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
+BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
+IMPLICIT = "deviceclass.resource.kubernetes.io/"
+"""Prefix of the implicit extended resource that every DeviceClass has."""
+_DEVICES_MAX = 32
+"""The most devices that one ResourceClaim can get; charged for `allocationMode: All`."""
+_HUGE = "hugepages-"
+_POD_LEVEL = ("cpu", "memory")
+_SCOPED_SPEC = (
+    *("activeDeadlineSeconds", "affinity", "priorityClassName", "volumeAttributesClassName"),
+)
+_SCOPED_STATUS = ("qosClass", "currentVolumeAttributesClassName", "modifyVolumeStatus")
+_IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
+
+
+def is_counted(group_resource: GroupResource) -> bool:
+    """Return whether a resource is subject to quota."""
+    return group_resource not in _IGNORED
+
+
+def tracked_by(name: str) -> GroupResource | None:
+    """Return the resource whose objects consume the quota key `name`, or None."""
+    if name.startswith(_COUNT):
+        plural, _, group = name.removeprefix(_COUNT).partition(".")
+        return (group, plural)
+    if name in _SIMPLE:
+        return ("", name)
+    if name in _SERVICE_KEYS:
+        return SERVICES
+    class_name, is_by_class, rest = name.partition(_BY_CLASS)
+    if name in _PVC_KEYS or (class_name and is_by_class and rest in _PVC_KEYS):
+        return CLAIMS
+    if name.endswith(BY_DEVICE_CLASS):
+        return DEVICE_CLAIMS
+    if name in _POD_KEYS or name.startswith((_HUGE, f"requests.{_HUGE}")):
+        return PODS
+    return PODS if name.startswith("requests.") and _is_extended(name) else None
+
+
+def consumers(name: str) -> tuple[GroupResource, ...]:
+    """Return all resources that consume `name`: ResourceClaims take extended resources, too."""
+    group_resource = tracked_by(name)
+    if group_resource == PODS and name.startswith("requests.") and _is_extended(name):
+        return (PODS, DEVICE_CLAIMS)
+    return () if group_resource is None else (group_resource,)
+
+
+def usage(group_resource: GroupResource, obj: Json, now: datetime) -> Amounts:
+    """Return an object's usage under every quota key that can limit it."""
+    group, plural = group_resource
+    used = {f"{_COUNT}{plural}.{group}" if group else f"{_COUNT}{plural}": "1"}
+    if group_resource == PODS:
+        return {**used, **(_pod_usage(obj) if is_running(obj, now) else {})}
+    if group_resource == SERVICES:
+        return {**used, **_service_usage(obj.get("spec") or {})}
+    if group_resource == CLAIMS:
+        return {**used, **_pvc_usage(obj)}
+    if group_resource == DEVICE_CLAIMS:
+        return {**used, **_resource_claim_usage(obj)}
+    return {**used, plural: "1"} if not group and plural in _SIMPLE else used
+
+
+def is_running(pod: Json, now: datetime) -> bool:
+    """Return whether a pod counts against quota: not terminal, and not past its grace period."""
+    if (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
+        return False
+    until = overdue_at(pod)
+    return until is None or now < until
+
+
+def overdue_at(pod: Json) -> datetime | None:
+    """Return when a terminating pod stops counting against quota, even if it is stuck."""
+    meta = pod["metadata"]
+    since, grace_s = meta.get("deletionTimestamp"), meta.get("deletionGracePeriodSeconds")
+    if since is None or grace_s is None:
+        return None
+    start_time = since if isinstance(since, datetime) else timestamps.parse(since)
+    return start_time + timedelta(seconds=grace_s)
+
+
+def is_in_scope(spec: Json, group_resource: GroupResource, obj: Json) -> bool:
+    """Return whether an object matches a quota's scopes."""
+    return all(_matches(term, group_resource, obj) for term in _terms(spec))
+
+
+def scope_part(obj: Json) -> Json:
+    """Return the fields of an object that quota scopes depend on."""
+    parts = {"spec": _SCOPED_SPEC, "status": _SCOPED_STATUS}
+    return {
+        part: {name: obj[part][name] for name in names if name in obj[part]}
+        for part, names in parts.items()
+        if obj.get(part)
+    }
+
+
+def total(amounts: Iterable[str]) -> str:
+    """Return the sum, in the notation of the first nonzero amount."""
+    nonzero = [amount for amount in amounts if quantity.parse(amount)]
+    if not nonzero:
+        return "0"
+    return quantity.format_like(
+        sum(map(quantity.parse, nonzero[1:]), quantity.parse(nonzero[0])), nonzero[0]
+    )
+
+
+def is_terminating(pod: Json) -> bool:
+    """Return whether a pod is in the Terminating scope: it has `activeDeadlineSeconds`."""
+    deadline_s = (pod.get("spec") or {}).get("activeDeadlineSeconds")
+    return deadline_s is not None and int(deadline_s) >= 0
+
+
+def _is_extended(name: str) -> bool:
+    """Return whether NAME or `requests.NAME` is an extended resource, or a DeviceClass as one."""
+    if name.removeprefix("requests.").startswith(IMPLICIT):
+        return True
+    return "/" in name and "kubernetes.io/" not in name
+
+
+def _terms(spec: Json) -> Iterator[Json]:
+    for scope in spec.get("scopes") or ():
+        yield {"scopeName": scope, "operator": "Exists"}
+    yield from (spec.get("scopeSelector") or {}).get("matchExpressions") or ()
+
+
+def _matches(term: Json, group_resource: GroupResource, obj: Json) -> bool:
+    scope = term.get("scopeName")
+    if group_resource == PODS and (test := _POD_SCOPES.get(scope or "")):
+        return test(obj)
+    if group_resource == PODS and scope == "PriorityClass":
+        return _selects(term, {(obj.get("spec") or {}).get("priorityClassName") or ""} - {""})
+    if group_resource == CLAIMS and scope == "VolumeAttributesClass":
+        return _selects(term, _attribute_classes(obj))
+    return False
+
+
+def _selects(term: Json, actual: set[str]) -> bool:
+    """Return whether any value satisfies a scope selector term; an empty set satisfies NotIn."""
+    term_values = set(term.get("values") or ())
+    match term.get("operator"):
+        case "Exists":
+            return bool(actual)
+        case "DoesNotExist":
+            return not actual
+        case "In":
+            return bool(actual & term_values)
+        case "NotIn":
+            return not actual or bool(actual - term_values)
+        case _:
+            return False
+
+
+def _is_best_effort(pod: Json) -> bool:
+    return (pod.get("status") or {}).get("qosClass") == "BestEffort"
+
+
+def _has_cross_namespace_affinity(pod: Json) -> bool:
+    """Return whether a pod has (anti-)affinity to pods in other namespaces."""
+    affinity = (pod.get("spec") or {}).get("affinity") or {}
+    for kind in ("podAffinity", "podAntiAffinity"):
+        rules = affinity.get(kind) or {}
+        required = rules.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
+        preferred = rules.get("preferredDuringSchedulingIgnoredDuringExecution") or ()
+        for term in (*required, *(each.get("podAffinityTerm") or {} for each in preferred)):
+            if term.get("namespaces") or term.get("namespaceSelector") is not None:
+                return True
+    return False
+
+
+_POD_SCOPES: Mapping[str, Callable[[Json], bool]] = {
+    "BestEffort": _is_best_effort,
+    "NotBestEffort": lambda pod: not _is_best_effort(pod),
+    "Terminating": is_terminating,
+    "NotTerminating": lambda pod: not is_terminating(pod),
+    "CrossNamespacePodAffinity": _has_cross_namespace_affinity,
+}
+
+
+def _service_usage(spec: Json) -> Amounts:
+    ports = spec.get("ports") or ()
+    type_ = spec.get("type")
+    node_ports = len(ports) if type_ in ("NodePort", "LoadBalancer") else 0
+    if type_ == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is False:
+        node_ports = sum(bool(port.get("nodePort")) for port in ports)
+    balancers = int(type_ == "LoadBalancer")
+    return {
+        "services": "1",
+        "services.nodeports": str(node_ports),
+        "services.loadbalancers": str(balancers),
+    }
+
+
+def _pvc_usage(claim: Json) -> Amounts:
+    spec = claim["spec"]
+    annotations = claim["metadata"].get("annotations") or {}
+    class_name = annotations.get(_CLASS_ANNOTATION, spec.get("storageClassName") or "")
+    used = {"persistentvolumeclaims": "1"}
+    if requested := ((spec.get("resources") or {}).get("requests") or {}).get("storage"):
+        allocated = ((claim.get("status") or {}).get("allocatedResources") or {}).get(
+            "storage", "0"
+        )
+        most = max(requested, allocated, key=quantity.parse)
+        rounded = quantity.parse(str(quantity.value(most)))
+        used["requests.storage"] = quantity.format_like(rounded, most)
+    if class_name:
+        used |= {f"{class_name}{_BY_CLASS}{name}": amount for name, amount in used.items()}
+    return used
+
+
+def _resource_claim_usage(claim: Json) -> Amounts:
+    """Count devices per DeviceClass; of `firstAvailable` alternatives, the largest counts."""
+    counts: dict[str, int] = {}
+    for request in (claim["spec"].get("devices") or {}).get("requests") or ():
+        most: dict[str, int] = {}
+        for alternative in request.get("firstAvailable") or (request.get("exactly") or {},):
+            name = f"{alternative.get('deviceClassName', '')}{BY_DEVICE_CLASS}"
+            count = (
+                _DEVICES_MAX
+                if alternative.get("allocationMode") == "All"
+                else alternative.get("count") or 0
+            )
+            most[name] = max(most.get(name, 0), count)
+        for name, count in most.items():
+            counts[name] = counts.get(name, 0) + count
+    return {name: str(count) for name, count in counts.items()}
+
+
+def _attribute_classes(claim: Json) -> set[str]:
+    status = claim.get("status") or {}
+    class_names = (
+        (claim.get("spec") or {}).get("volumeAttributesClassName"),
+        status.get("currentVolumeAttributesClassName"),
+        (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName"),
+    )
+    return {name for name in class_names if name}
+
+
+def _pod_usage(pod: Json) -> Amounts:
+    return compute_usage(pod_total(pod, "requests"), pod_total(pod, "limits"))
+
+
+def compute_usage(requests: Mapping[str, str], limits: Mapping[str, str]) -> Amounts:
+    """Map a pod's requests and limits to quota keys."""
+    used = {"pods": "1"}
+    for name, amount in requests.items():
+        if name in _COMPUTE or name.startswith(_HUGE):
+            used[name] = used[f"requests.{name}"] = amount
+        elif _is_extended(name):
+            used[f"requests.{name}"] = amount
+    used |= {f"limits.{name}": limits[name] for name in _COMPUTE if name in limits}
+    return used
+
+
+def pod_total(pod: Json, kind: str) -> Amounts:
+    """Return a pod's total requests or limits: the peak over its lifetime.
+
+    While a running container is being resized, the larger of the two sizes counts.
+    """
+    spec, status = pod["spec"], pod.get("status") or {}
+    is_infeasible = any(
+        condition.get("type") == "PodResizePending" and condition.get("reason") == "Infeasible"
+        for condition in status.get("conditions") or ()
+    )
+    running = {
+        condition["name"]: condition
+        for part in ("initContainerStatuses", "containerStatuses")
+        for condition in status.get(part) or ()
+    }
+
+    def of(container: Json, *, is_long_running: bool = True) -> Amounts:
+        declared = (container.get("resources") or {}).get(kind) or {}
+        condition = running.get(container["name"]) if is_long_running else None
+        if condition is None or condition.get("resources") is None:
+            return dict(declared)
+        actual = [condition["resources"].get(kind) or {}]
+        if kind == "requests":
+            actual.append(condition.get("allocatedResources") or {})
+        return _max_amounts(*actual) if is_infeasible else _max_amounts(declared, *actual)
+
+    together = _sum(of(container) for container in spec.get("containers") or ())
+    sidecars: Amounts = {}
+    peak: Amounts = {}
+    for container in spec.get("initContainers") or ():
+        if container.get("restartPolicy") == "Always":
+            sidecars = _sum((sidecars, of(container)))
+            peak = _max_amounts(peak, sidecars)
+        else:
+            peak = _max_amounts(peak, _sum((of(container, is_long_running=False), sidecars)))
+    condition = _max_amounts(_sum((together, sidecars)), peak)
+    pod_level = (spec.get("resources") or {}).get(kind) or {}
+    condition |= {
+        name: amount
+        for name, amount in pod_level.items()
+        if name in _POD_LEVEL or name.startswith(_HUGE)
+    }
+    overhead = spec.get("overhead") or {}
+    if kind == "limits":
+        overhead = {name: more for name, more in overhead.items() if name in condition}
+    return _sum((condition, overhead))
+
+
+def _sum(parts: Iterable[Mapping[str, str]]) -> Amounts:
+    by_resource: dict[str, list[str]] = {}
+    for part in parts:
+        for name, amount in part.items():
+            by_resource.setdefault(name, []).append(amount)
+    return {
+        name: amounts[0] if len(amounts) == 1 else total(amounts)
+        for name, amounts in by_resource.items()
+    }
+
+
+def _max_amounts(*parts: Mapping[str, Any]) -> Amounts:
+    maxima: Amounts = {}
+    for part in parts:
+        for name, amount in part.items():
+            if name not in maxima or quantity.parse(amount) > quantity.parse(maxima[name]):
+                maxima[name] = amount
+    return maxima

@@ -1,0 +1,196 @@
+"""Matches PersistentVolumes (PVs) to claims (PVCs); shared by the binder and the scheduler.
+
+PVCs, PVs and StorageClasses are the typed views of `pybernetes.api`, which this layer may not
+import. Source: Kubernetes staging/src/k8s.io/component-helpers/storage/volume (helpers.go,
+pv_helpers.go).
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from decimal import Decimal
+from typing import Any, Final, TypeVar
+from zlib import crc32
+
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery import labels, quantity
+
+BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
+"""Annotation of PVs and PVCs: the controller chose the binding, not a user."""
+BIND_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
+"""PVC annotation: the binding has been written to both the PV and the PVC."""
+PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
+SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
+"""PVC annotation: the node that the scheduler selected for the first consuming pod."""
+NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
+WAIT_FOR_FIRST_CONSUMER: Final = "WaitForFirstConsumer"
+"""The volumeBindingMode that defers binding until the scheduler picks a node."""
+
+_OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
+_DEFAULT_CLASS = (
+    "storageclass.kubernetes.io/is-default-class",
+    "storageclass.beta.kubernetes.io/is-default-class",
+)
+
+V = TypeVar("V")
+
+
+def class_of(obj: Any) -> str:
+    """Return the StorageClass name of a PVC or PV; empty if it has none."""
+    class_name: str | None = obj.metadata.annotations.get(_OLD_CLASS, obj.spec.storage_class_name)
+    return class_name or ""
+
+
+def claim_name(pod: Any, volume: Any) -> str:
+    """Return the PVC name of a pod's volume, including an ephemeral one; empty if none."""
+    if volume.persistent_volume_claim is not None:
+        return str(volume.persistent_volume_claim.claim_name)
+    return f"{pod.metadata.name}-{volume.name}" if volume.ephemeral is not None else ""
+
+
+def has_explicit_class(claim: Any) -> bool:
+    """Whether a PVC sets its StorageClass explicitly, even to the empty string."""
+    return _OLD_CLASS in claim.metadata.annotations or claim.spec.storage_class_name is not None
+
+
+def is_default(annotations: Mapping[str, str]) -> bool:
+    """Whether these annotations mark a StorageClass as the default."""
+    return any(annotations.get(key) == "true" for key in _DEFAULT_CLASS)
+
+
+def default_class(classes: Iterable[tuple[str, float, Mapping[str, str]]]) -> str:
+    """Return the name of the newest default StorageClass; empty if there is none.
+
+    Each class is a tuple of name, creation time and annotations.
+    """
+    defaults = [
+        (-created, name) for name, created, annotations in classes if is_default(annotations)
+    ]
+    return min(defaults)[1] if defaults else ""
+
+
+def requested(claim: Any) -> Decimal:
+    """Return a PVC's storage request in bytes."""
+    return quantity.parse(claim.spec.resources.requests.get("storage", "0"))
+
+
+def capacity(volume: Any) -> Decimal:
+    """Return a PV's capacity in bytes."""
+    return quantity.parse(volume.spec.capacity.get("storage", "0"))
+
+
+def is_bound(claim: Any) -> bool:
+    """Whether a PVC is fully bound, so that pods may use it."""
+    return bool(claim.spec.volume_name) and BIND_COMPLETED in claim.metadata.annotations
+
+
+def source_kind(claim: Any) -> tuple[str, str] | None:
+    """Return the API group and kind of a PVC's data source, if it has one."""
+    ref = claim.spec.data_source_ref
+    return None if ref is None else (ref.api_group or "", ref.kind)
+
+
+def is_local_copy(claim: Any, storage_class: Any) -> bool:
+    """Whether the built-in provisioner fills a PVC from another PVC or from a snapshot."""
+    return (
+        storage_class is not None
+        and storage_class.provisioner == local_volumes.PROVISIONER
+        and source_kind(claim) in (local_volumes.CLAIM_SOURCE, local_volumes.SNAPSHOT_SOURCE)
+    )
+
+
+def waits_for_consumer(claim: Any, storage_class: Any) -> bool:
+    """Whether a PVC is bound only after the scheduler has selected a node for its first pod.
+
+    Differs: a local copy does not wait, because it can only be on the node of its source.
+    """
+    return (
+        storage_class is not None
+        and storage_class.volume_binding_mode == WAIT_FOR_FIRST_CONSUMER
+        and not is_local_copy(claim, storage_class)
+    )
+
+
+def is_for(volume: Any, claim: Any) -> bool:
+    """Whether a PV is bound or pre-bound to a PVC."""
+    ref, meta = volume.spec.claim_ref, claim.metadata
+    if ref is None or (ref.namespace, ref.name) != (meta.namespace, meta.name):
+        return False
+    return ref.uid in ("", meta.uid)
+
+
+def mismatch_reason(volume: Any, claim: Any) -> str:
+    """Return why a PVC cannot bind to the PV in its `volumeName`; empty if it can."""
+    if volume.metadata.deletion_timestamp is not None:
+        return f'the volume is marked for deletion "{volume.metadata.name}"'
+    if capacity(volume) < requested(claim):
+        return "requested PV is too small"
+    if class_of(volume) != class_of(claim):
+        return "storageClassName does not match"
+    if _attributes(volume) != _attributes(claim):
+        return "volumeAttributesClassName does not match"
+    if not has_same_mode(volume, claim):
+        return "incompatible volumeMode"
+    if not _has_access_modes(volume, claim):
+        return "incompatible accessMode"
+    return ""
+
+
+def best_match(
+    claim: Any,
+    volumes: Iterable[V],
+    *,
+    only_reserved: bool = False,
+    is_reachable: Callable[[V], bool] = lambda _volume: True,
+) -> V | None:
+    """Return the best PV for a PVC: one pre-bound to it, or the smallest that fits.
+
+    PVs with fewer access modes come first. Ties are ordered differently for each PVC, so that
+    concurrent PVCs do not all choose the same PV.
+    """
+    selector = claim.spec.selector
+    label_selector = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
+    candidates: list[tuple[tuple[int, Decimal, int], V]] = []
+    for volume in volumes:
+        matched_pv: Any = volume
+        if matched_pv.metadata.deletion_timestamp is not None or capacity(matched_pv) < requested(
+            claim
+        ):
+            continue
+        if not has_same_mode(matched_pv, claim) or _attributes(matched_pv) != _attributes(claim):
+            continue
+        if is_for(matched_pv, claim):
+            return volume if is_reachable(volume) else None
+        if (
+            not only_reserved
+            and matched_pv.spec.claim_ref is None
+            and matched_pv.status.phase == "Available"
+            and class_of(matched_pv) == class_of(claim)
+            and _has_access_modes(matched_pv, claim)
+            and label_selector.matches(matched_pv.metadata.labels)
+            and is_reachable(volume)
+        ):
+            order = crc32(f"{claim.metadata.uid}/{matched_pv.metadata.name}".encode())
+            rank = (len(matched_pv.spec.access_modes), capacity(matched_pv), order)
+            candidates.append((rank, volume))
+    return min(candidates, key=lambda each: each[0])[1] if candidates else None
+
+
+def has_same_mode(volume: Any, claim: Any) -> bool:
+    """Whether a PV and a PVC have the same volumeMode."""
+    return (volume.spec.volume_mode or "Filesystem") == (claim.spec.volume_mode or "Filesystem")
+
+
+def is_allowed(topologies: Iterable[Any], node_labels: Mapping[str, str]) -> bool:
+    """Whether a node satisfies a StorageClass's allowedTopologies; empty allows all."""
+    terms = tuple(topologies)
+    return not terms or any(
+        all(node_labels.get(each.key) in each.values for each in term.match_label_expressions)
+        for term in terms
+    )
+
+
+def _attributes(obj: Any) -> str:
+    return obj.spec.volume_attributes_class_name or ""
+
+
+def _has_access_modes(volume: Any, claim: Any) -> bool:
+    return set(claim.spec.access_modes) <= set(volume.spec.access_modes)

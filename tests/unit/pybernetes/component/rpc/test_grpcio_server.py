@@ -1,0 +1,112 @@
+"""grpc.aio behind a front-end listener: client identity, large messages and draining."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import grpc
+import pytest
+
+from pybernetes.cluster.pki.issuer import issue, make_ca
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.rpc.server import RpcServer, peer_identity
+from pybernetes.component.rpc.transports import Pair
+from pybernetes.component.tls import TlsFiles, channel_credentials, lenient_ssl_context
+from pybernetes.transport.http.front import Front, require_client_certificate
+
+OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
+
+
+class Shared:
+    """A port that grpc.aio shares with HTTP."""
+
+    def __init__(self, directory: Path, tasks: asyncio.TaskGroup, needs_certificate: bool) -> None:
+        ca = make_ca(directory)
+        self.files = issue(ca, "dev", ("devs",), ("127.0.0.1",), directory)
+        self.rpc = RpcServer("127.0.0.1:0", self.files, pair=Pair.GRPCIO)
+        self.entered, self.released = asyncio.Event(), asyncio.Event()
+        methods = {"Who": self.identify, "Echo": self.echo}
+        handlers = {k: grpc.unary_unary_rpc_method_handler(v) for k, v in methods.items()}
+        self.rpc.server.add_generic_rpc_handlers(
+            [grpc.method_handlers_generic_handler("Test", handlers)]
+        )
+        accept = (
+            require_client_certificate(self.rpc.accept) if needs_certificate else self.rpc.accept
+        )
+        context = lenient_ssl_context(self.files)
+        self.front = Front(self.page, tasks, SystemClock(), context=context, grpc=accept)
+
+    async def page(self, request, reply) -> None:
+        await reply.respond(404, (), b"")
+
+    async def identify(self, request: bytes, context) -> bytes:
+        identity = peer_identity(context)
+        name = f"{identity.user} {identity.groups}" if identity else "nobody"
+        return f"{name} at {context.peer().rpartition(':')[0]}".encode()
+
+    async def echo(self, request: bytes, context) -> bytes:
+        self.entered.set()
+        await self.released.wait()
+        return request
+
+    def dial(self, files: TlsFiles | None) -> grpc.aio.Channel:
+        anonymous = grpc.ssl_channel_credentials(self.files.ca.read_bytes())
+        credentials = channel_credentials(files) if files else anonymous
+        return grpc.aio.secure_channel(f"127.0.0.1:{self.front.port}", credentials, OPTIONS)
+
+
+@asynccontextmanager
+async def shared(directory: Path, *, needs_certificate: bool = False) -> AsyncIterator[Shared]:
+    async with asyncio.TaskGroup() as tasks:
+        server = Shared(directory, tasks, needs_certificate)
+        await server.front.start("127.0.0.1:0")
+        await server.rpc.start(binds=False)
+        try:
+            yield server
+        finally:
+            await server.front.drain(0)
+            await server.rpc.drain(0)
+
+
+async def identify(channel: grpc.aio.Channel) -> str:
+    async with channel:
+        try:
+            return (await channel.unary_unary("/Test/Who")(b"")).decode()
+        except grpc.aio.AioRpcError as error:
+            return error.code().name
+
+
+@pytest.mark.parametrize(
+    ("needs_certificate", "unauthenticated"),
+    [(False, "nobody at ipv4:127.0.0.1"), (True, "UNAUTHENTICATED")],
+)
+async def test_handlers_get_the_client_identity_and_address(
+    tmp_path: Path, needs_certificate: bool, unauthenticated: str
+) -> None:
+    async with shared(tmp_path / "ours", needs_certificate=needs_certificate) as port:
+        assert await identify(port.dial(port.files)) == "dev ('devs',) at ipv4:127.0.0.1"
+        assert await identify(port.dial(None)) == unauthenticated
+        other = issue(make_ca(tmp_path / "other"), "dev", (), (), tmp_path / "other")
+        assert (
+            await identify(port.dial(TlsFiles(port.files.ca, other.cert, other.key)))
+            == unauthenticated
+        )
+
+
+async def test_call_that_bypasses_the_frontend_is_rejected(tmp_path: Path) -> None:
+    async with shared(tmp_path) as port:
+        channel = grpc.aio.insecure_channel(port.rpc.accept.address, OPTIONS)
+        assert await identify(channel) == "UNAUTHENTICATED"
+
+
+async def test_call_in_flight_finishes_during_drain(tmp_path: Path) -> None:
+    message = bytes(range(256))
+    async with shared(tmp_path) as port, port.dial(port.files) as channel:
+        call = channel.unary_unary("/Test/Echo")(message)
+        await port.entered.wait()
+        await port.front.drain(600)  # does not wait for relayed connections
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(port.rpc.drain(600))
+            asyncio.get_running_loop().call_soon(port.released.set)
+            assert await call == message

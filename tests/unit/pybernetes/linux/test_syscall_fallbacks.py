@@ -1,0 +1,35 @@
+"""Raw syscall fallbacks for Python builds that lack os.pidfd_open and os.memfd_create."""
+
+import os
+import select
+import subprocess
+
+import pytest
+
+from pybernetes.linux import pids
+from pybernetes.linux.memory_files import memory_file
+
+
+@pytest.fixture(autouse=True)
+def older_build(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("pidfd_open", "memfd_create"):
+        monkeypatch.delattr(os, name, raising=False)
+
+
+def test_pidfd_becomes_readable_when_the_process_exits() -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        descriptor = pids.pidfd_open(process.pid)
+        assert select.select([descriptor], [], [], 0)[0] == []
+        process.communicate()
+        assert select.select([descriptor], [], [], 10)[0] == [descriptor]
+    os.close(descriptor)
+    with pytest.raises(ProcessLookupError):
+        pids.pidfd_open(process.pid)
+
+
+def test_memory_file_is_readable_through_proc() -> None:
+    descriptor = memory_file("text")
+    os.write(descriptor, b"text")
+    with open(f"/proc/self/fd/{descriptor}") as file:
+        assert file.read() == "text"
+    os.close(descriptor)
