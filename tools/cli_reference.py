@@ -14,7 +14,7 @@ from pybernetes.cli import kind as kind_cli
 from pybernetes.cli import main
 from pybernetes.component import config
 from pybernetes.pytest import plugin
-from pybernetes.services.store import snapshot_cli
+from pybernetes.services.store.backup import snapshot_cli
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "docs" / "cli.md"

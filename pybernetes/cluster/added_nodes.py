@@ -24,8 +24,8 @@ from pybernetes.contracts.node_groups import NodeGroup
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.node.runtimes import cleanup
 from pybernetes.services.nodeagent.node.template import template
-from pybernetes.services.nodeagent.runtime.choose import cleanup
 from pybernetes.services.nodeagent.uninterrupted import in_thread
 from pybernetes.services.nodeagent.volumes import directories
 

@@ -17,7 +17,7 @@ def clean(spec: ClusterSpec, close_inherited: Callable[[], None] = lambda: None)
     agents = _agents(spec, range(1, NODES_MAX + 1))
     _undo(spec, [*agents, proxy], close_inherited)
     if spec.privileged:  # last: both the agents and the proxy had rules in it
-        from pybernetes.services.proxy.host_firewall import remove_unused_iptables
+        from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 
         remove_unused_iptables()
 

@@ -132,7 +132,7 @@ def cidrs_taken() -> list[str]:
 
 def networks_last_used() -> dict[str, float]:
     """Return when each pod network was last used by a cluster of this user, in any directory."""
-    from pybernetes.services.nodeagent.node.private_dirs import registered
+    from pybernetes.services.nodeagent.host.private_dirs import registered
 
     used: dict[str, float] = {}
     for directory in registered():

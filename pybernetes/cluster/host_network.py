@@ -28,7 +28,7 @@ def firewall_restrictions(spec: ClusterSpec) -> list[Restriction]:
 
 def firewalls() -> list[str]:
     """Return the names of the active firewalls. Only root sees those that are not services."""
-    from pybernetes.services.proxy import host_firewall
+    from pybernetes.services.proxy.firewall import host_firewall
 
     with suppress(OSError):  # only root may list rules
         return host_firewall.active()

@@ -304,7 +304,7 @@ async def _stop(group: list[_Service]) -> None:
 
 async def _remove_pods(node: _Service) -> None:
     from pybernetes.services.nodeagent.config import Config
-    from pybernetes.services.nodeagent.runtime.choose import cleanup
+    from pybernetes.services.nodeagent.node.runtimes import cleanup
 
     with node.log.open("a") as log:
 

@@ -1,7 +1,7 @@
 """The proxy that outlived its supervisor, as in an upgrade.
 
-It keeps serving until its successor has its listening sockets (`services/proxy/handover.py`). One
-that cannot pass them on, because it is hung or of an earlier release, is killed.
+It keeps serving until its successor has its listening sockets (`services/proxy/relay/handover.py`).
+One that cannot pass them on, because it is hung or of an earlier release, is killed.
 """
 
 import select

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pybernetes.component.rpc.transports import Pair
 from pybernetes.contracts import ingress_ports
 from pybernetes.machinery import names, releases
-from pybernetes.services.apiserver.workers.count import WORKERS_MAX
+from pybernetes.services.apiserver.settings.worker_count import WORKERS_MAX
 
 from .spec import IMAGES, ISOLATED, NODES_MAX, ROOTLESS_NETWORKS, ClusterError, ClusterSpec
 

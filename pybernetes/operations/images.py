@@ -15,7 +15,7 @@ from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
 from pybernetes.services.nodeagent.images import archives
 from pybernetes.services.nodeagent.images.store import ImageEntry, Store
-from pybernetes.services.nodeagent.runtime.choose import auto_choice
+from pybernetes.services.nodeagent.node.runtimes import auto_choice
 from pybernetes.services.nodeagent.runtime.detect import START_TIMEOUT_S, detect_runtime
 
 ENGINES = ("docker", "podman")

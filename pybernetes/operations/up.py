@@ -454,7 +454,7 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
 
 def purge(directory: Path) -> None:
     """Delete a cluster's data directory, except for the named clusters below it."""
-    from pybernetes.services.nodeagent.node import private_dirs
+    from pybernetes.services.nodeagent.host import private_dirs
     from pybernetes.services.nodeagent.volumes.directories import remove
 
     systemd.remove(directory)

@@ -139,7 +139,7 @@ def _pyb_version(request: pytest.FixtureRequest) -> str:
 def pyb_factory(tmp_path_factory: pytest.TempPathFactory, _pyb_version: str) -> Iterator[Clusters]:
     """A factory for additional clusters; each stops with its `with` block or with the session."""
     require_unix()
-    from pybernetes.services.nodeagent.node import private_dirs
+    from pybernetes.services.nodeagent.host import private_dirs
 
     from .clusters import Clusters
 

@@ -17,8 +17,8 @@ from pybernetes.cluster import forks, preload, programs
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
 from pybernetes.linux.descriptors import raise_descriptor_limit
-from pybernetes.services.nodeagent.images.folders import remove
-from pybernetes.services.nodeagent.node import private_dirs
+from pybernetes.services.nodeagent.host import private_dirs
+from pybernetes.services.nodeagent.host.folders import remove
 from pybernetes.transport.log import NullOutput, write_to
 
 from .clusters import Channel

@@ -14,7 +14,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.nodeagent.images.folders import remove
+from pybernetes.services.nodeagent.host.folders import remove
 
 from . import snapshot
 from .rewinding import Rewinder

@@ -21,7 +21,7 @@ from pybernetes.operations.backup import etcd, stores
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
-from pybernetes.services.apiserver.flow_control.config_controller import MANAGER
+from pybernetes.services.apiserver.controllers.flow_control import MANAGER
 
 CHANGES_MAX = 1_000
 """With more changed keys, a new cluster is about as cheap."""

@@ -19,7 +19,7 @@ from typing import Any
 
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.component import yaml_text
-from pybernetes.services.nodeagent.pods.connections import relay
+from pybernetes.services.nodeagent.runtime.connections import relay
 from pybernetes.services.nodeagent.runtime.localhost import connected
 from pybernetes.transport.tasks import TaskGroup
 

@@ -17,7 +17,7 @@ from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
 from pybernetes.operations.backup import etcd, stores
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.store import backups
+from pybernetes.services.store.backup import backups
 from pybernetes.services.store.core.key_value import KeyValue, key_value
 from pybernetes.services.store.core.mvcc import Mvcc
 from pybernetes.services.store.core.state import State

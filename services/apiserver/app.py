@@ -22,34 +22,39 @@ from pybernetes.schema import scheme as schemes
 from pybernetes.transport.tasks import TaskGroup
 
 from . import optional
-from .admission.chain import Chain
 from .admission.mutating import mutating
 from .admission.policies import POLICIES
 from .admission.policy_settings import PolicySettings
-from .admission.selection import enabled_plugins
 from .admission.settings import Settings, read_configurations
 from .admission.validating import validating
 from .admission.webhook_settings import WebhookSettings
 from .admission.webhooks import MUTATING, VALIDATING
-from .aggregation import aggregator
-from .aggregation.local_services import LocalServices
-from .aggregation.parts import Parts
 from .auth.authz import Authorizers
-from .auth.cluster_trust import ClusterTrust
 from .auth.identity import Identity, identity_of
 from .auth.modes import authorizers_of
 from .auth.rbac import Rbac
 from .auth.reviews import Reviews
 from .auth.signing import Signer
-from .bootstrap import Bootstrap, make_namespace
-from .component_services import publish
+from .backends.agents import Nodes
+from .backends.resource_metrics import ResourceMetrics
+from .backends.scrape_targets import scrape_targets
+from .backends.sealed_logs import SealedLogs
+from .backends.webhooks.client import Webhooks
 from .config import Config
+from .controllers.aggregation import aggregator
+from .controllers.aggregation.local_services import LocalServices
+from .controllers.aggregation.parts import Parts
+from .controllers.bootstrap import Bootstrap, make_namespace
+from .controllers.cluster_trust import ClusterTrust
+from .controllers.component_services import publish
+from .controllers.crds import Definitions
+from .controllers.default_roles import DefaultRoles
+from .controllers.housekeeping import restarted_on_error
+from .controllers.service_addresses import ensure_addresses, ready_cidrs
+from .controllers.system_objects import SystemObjects
 from .core import strategies
 from .core.allocators import NodePorts
-from .custom.conversions import Conversions
-from .custom.definitions import Definitions
-from .default_roles import DefaultRoles
-from .housekeeping import restarted_on_error
+from .core.served_resources import ServedResources
 from .http.documents import Documents, version_of
 from .http.handler import Handler
 from .http.health import Health
@@ -58,33 +63,28 @@ from .http.recording import Recorder
 from .http.server import BODY_BYTES_MAX, HttpServer
 from .http.streams import Streams
 from .metrics import ApiServerMetrics
-from .nodes.agents import Nodes
-from .nodes.sealed_logs import SealedLogs
 from .operations import Operations
 from .reading.component_statuses import Components
 from .reading.computed import Computed
+from .reading.conversions import Conversions
 from .reading.reader import Reader
-from .reading.resource_metrics import ResourceMetrics
-from .reading.scrape_targets import scrape_targets
 from .reading.watches import Watches
-from .served_resources import ServedResources
-from .service_addresses import ensure_addresses, ready_cidrs
 from .servicers import descriptors
 from .servicers.failures import failure
 from .servicers.gate import Gate
 from .servicers.objects import ObjectsServicer
 from .servicers.routing import TypedServices
+from .settings.admission_plugins import enabled_plugins
 from .storage import paths
 from .storage.allocation import Allocation
 from .storage.cache import Caches
 from .storage.compaction import compact_regularly, compacting_if_full
+from .storage.coordination import Worker
 from .storage.etcd import Etcd
 from .storage.etcd_timings import Timings
 from .storage.expiry import Leases
 from .storage.retention import HISTORY_S, expire_regularly
-from .system_objects import SystemObjects
-from .webhooks.client import Webhooks
-from .workers.coordination import Worker
+from .writing.admission_chain import Chain
 from .writing.eviction import Evictions
 from .writing.registry import Registry
 from .writing.removal import UnsafeDeletions
@@ -196,7 +196,7 @@ def _advertise(
     if config.endpoint_reconciler_type != "lease":
         tasks.create_task(publish(config.components, bootstrap), name="component-services")
         return None
-    from .endpoint_reconciler import LeaseReconciler
+    from .controllers.endpoint_reconciler import LeaseReconciler
     from .storage.quorum import watch_quorum
 
     tasks.create_task(watch_quorum(etcd, caches), name="quorum")

@@ -10,10 +10,10 @@ from pybernetes.contracts.metrics_targets import parse as parse_targets
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
-from .admission.selection import enabled_plugins
 from .core.components import Endpoint, endpoints_of
-from .flow_control.options import FlowControlOptions
-from .workers import count
+from .settings import worker_count
+from .settings.admission_plugins import enabled_plugins
+from .settings.flow_control import FlowControlOptions
 
 PORT = 6443
 TOKEN_LIFETIME_MIN_S = 10
@@ -42,9 +42,9 @@ class Config(FlowControlOptions):
     workers: int = option(
         1,
         "processes that serve the same addresses, each with its own watch caches; 0 means half of"
-        f" the CPUs, at most {count.AUTOMATIC_MAX}",
+        f" the CPUs, at most {worker_count.AUTOMATIC_MAX}",
         minimum=0,
-        maximum=count.WORKERS_MAX,
+        maximum=worker_count.WORKERS_MAX,
     )
     etcd_servers: tuple[str, ...] = option(
         ("127.0.0.1:2379",), "store or etcd members, as host:port or URL"
@@ -233,7 +233,7 @@ class Config(FlowControlOptions):
 
 def _translated(config: Config) -> dict[str, object]:
     """Return the settings that were given in kube-apiserver's formats. Raises ValueError."""
-    settings: dict[str, object] = {"workers": config.workers or count.automatic()}
+    settings: dict[str, object] = {"workers": config.workers or worker_count.automatic()}
     host, _, port = config.listen.rpartition(":")
     if config.bind_address:
         with checking("--bind-address", config.bind_address):

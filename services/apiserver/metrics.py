@@ -10,13 +10,13 @@ from pybernetes.machinery.errors import TooManyRequests
 from pybernetes.machinery.resource import Resource
 
 from .admission.webhook_metrics import WebhookMetrics
-from .aggregation.local_services import API_SERVICES
 from .auth.callers import Callers
+from .controllers.aggregation.local_services import API_SERVICES
+from .controllers.crds import Definitions
 from .core.aggregation.conditions import is_available
 from .core.watching.selection import Selection
-from .custom.definitions import Definitions
-from .flow_control import metrics as flow_control
-from .flow_control.admission import FlowControl
+from .filters import flow_control_metrics
+from .filters.flow_control import FlowControl
 from .http.recording import LABELS, Recorder
 from .reading.watches import Watches
 from .storage import paths
@@ -77,7 +77,7 @@ class ApiServerMetrics:
             ("name", "reason"),
             self.outages.items(),
         )
-        yield from flow_control.collect(self._flow_control)
+        yield from flow_control_metrics.collect(self._flow_control)
         yield from queue_metrics([("crd_controller", self._definitions.queue)])
         yield histogram(
             "apiserver_client_certificate_expiration_seconds",

@@ -16,24 +16,23 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 from pybernetes.transport.tasks import TaskGroup
 
-from .admission.chain import Attributes
 from .auth.authn import User
 from .auth.reviews import Reviews
 from .auth.tokens import TokenRequests
+from .backends.sealed_logs import SealedLogs
 from .core import trees
 from .core.custom.kind import CustomResource
+from .core.request_notes import warn_on_error
 from .core.resources import pods
+from .core.served_resources import ServedResources, check_verb
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
 from .core.writing import deletion, meta, scale
-from .nodes.sealed_logs import SealedLogs
 from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection
 from .reading.watches import Watches
 from .reading.watching import Watch, WatchOptions
-from .request_notes import warn_on_error
-from .served_resources import ServedResources, check_verb
 from .storage.etcd import partly_done
 from .wire.decode import (
     JSON_TYPE,
@@ -46,6 +45,7 @@ from .wire.decode import (
     read,
     tree_of,
 )
+from .writing.admission_chain import Attributes
 from .writing.apply_configurations import configuration
 from .writing.eviction import Evictions
 from .writing.ownership import apply_needs_manager, force_needs_apply

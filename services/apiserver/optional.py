@@ -10,21 +10,21 @@ from pybernetes.component.ids import Ids
 from pybernetes.component.logs import get_logger
 
 from .config import Config
+from .controllers.flow_control import ConfigController
+from .controllers.housekeeping import restarted_on_error
 from .core.flow_control.defaults import plain
-from .flow_control.admission import FlowControl
-from .flow_control.config_controller import ConfigController
-from .housekeeping import restarted_on_error
+from .core.served_resources import ServedResources
+from .filters.flow_control import FlowControl
 from .reading.watches import Watches
-from .served_resources import ServedResources
 from .storage import paths
 from .storage.cache import Caches
-from .workers.coordination import Worker
+from .storage.coordination import Worker
 from .workers.upgrades import may_start_workers
 from .writing.registry import Registry
 
 if TYPE_CHECKING:
-    from .audit.auditor import Auditor
     from .core.emulation.writes import Emulation
+    from .filters.audit.auditor import Auditor
     from .storage.encryption.transformer import Transformer
 
 
@@ -70,7 +70,7 @@ def auditor(
         if config.audit_log_path or config.audit_webhook_config_file:
             get_logger("audit").warning("no events are recorded without --audit-policy-file")
         return None
-    from .audit import settings
+    from .filters.audit import settings
 
     return settings.auditor(config, clock, tasks, resources)
 

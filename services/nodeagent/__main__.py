@@ -9,7 +9,7 @@ from pybernetes.component.run import Service, run
 from .app import start
 from .config import Config
 from .node.credentials import with_cluster_settings
-from .runtime.choose import cleanup
+from .node.runtimes import cleanup
 
 
 def main() -> int:

@@ -24,34 +24,34 @@ from .config import Config
 from .core.pods.restarts import Backoff
 from .devices import drivers as dra
 from .devices.pods import PodDevices
-from .extension import Extension
+from .host import private_dirs
+from .host.machine import allocatable_of
 from .http.serve import Drain, serve
-from .node import private_dirs
-from .node.addresses import AddressPool
 from .node.credentials import credentials_of, renew_certs
 from .node.evictions import Evictions
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
 from .node.image_gc import ImageGarbageCollector
-from .node.machine import allocatable_of
 from .node.plugins import Plugins
+from .node.runtimes import choose
 from .node.settings import overlaid, read
 from .node.shutdown import Shutdown
 from .node.size import enforce_size
 from .node.statistics import Statistics
 from .pods.actions import PodActions
+from .pods.addresses import AddressPool
+from .pods.extension import Extension
 from .pods.manager import PodManager
 from .pods.policy_gate import PolicyGate
 from .pods.prober import InstantProber, NoProber, Prober
 from .pods.references import ReferenceReader
 from .pods.reporter import MirrorReporter
 from .pods.static import follow_static
-from .pods.tokens import Tokens
-from .runtime.choose import choose
 from .volumes.csi import registry as csi
 from .volumes.local import LocalVolumes
 from .volumes.pods import PodVolumes
 from .volumes.sources import Sources
+from .volumes.tokens import Tokens
 
 
 async def start(

@@ -7,12 +7,14 @@ from pybernetes.component.config import ConfigError, parse
 from pybernetes.component.run import run
 from pybernetes.linux.descriptors import raise_descriptor_limit
 
-from . import anyip, machines, policies, routing_rules, snapshot
 from .app import start
 from .config import Config, cluster_networks, has_host_bridge, with_node_settings
-from .firewall import Firewall
-from .port_rules import PortRules
-from .service_networks import ServiceNetworks
+from .firewall.pod_network import Firewall
+from .network import anyip, machines, routing_rules
+from .network.port_rules import PortRules
+from .network.service_networks import ServiceNetworks
+from .policy import trigger as policies
+from .sync import snapshot
 
 PROGRAM = "pybernetes-proxy"
 

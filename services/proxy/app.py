@@ -21,33 +21,33 @@ from pybernetes.component.run import Service
 from pybernetes.component.tls import tls_files
 from pybernetes.linux.rootless_network import RootlessNetwork
 
-from . import anyip, routing_rules
-from .bound import Bound
-from .client_addresses import ClientAddresses
 from .config import Config, cluster_networks, has_host_bridge, reserved_fronts, with_kubeconfig
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
 from .core.zone import Zone
-from .dns import configure_dns
-from .engine import Engine
-from .firewall import Firewall
-from .follower import Follower
-from .handover import Predecessor
+from .dns.server import configure_dns
+from .firewall.client_addresses import ClientAddresses
+from .firewall.pod_network import Firewall
 from .lifecycle import Lifecycle
-from .listeners import Listeners
-from .machines import Machines
 from .metrics import ProxyMetrics
-from .policies import Policies
-from .port_rules import PortRules
+from .network import anyip, routing_rules
+from .network.machines import Machines
+from .network.port_rules import PortRules
+from .network.service_networks import ServiceNetworks
+from .policy.trigger import Policies
+from .relay.bound import Bound
+from .relay.engine import Engine
+from .relay.handover import Predecessor
+from .relay.listeners import Listeners
+from .relay.sockets import Network, is_local_address
 from .routes.trigger import Trigger
 from .routes.wiring import Proxy
-from .service_networks import ServiceNetworks
-from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
-from .sockets import Network, is_local_address
-from .syncs import Syncs
-from .writers import Writers
+from .sync.follower import Follower
+from .sync.service_warnings import ServiceWarnings
+from .sync.syncs import Syncs
+from .tasks import Writers
 
 FIELD_MANAGER = "kube-proxy"
 
@@ -134,11 +134,11 @@ def _engine(
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
         host = Network(clients, bound)
         if anyip.is_needed(config.service_cidr):
-            from .steering import attached  # only as root
+            from .relay.steering import attached  # only as root
 
             host.steering = resources.enter_context(attached(IPv4Network(config.service_cidr)))
         return Engine(load, outliers, network=host)
-    from .rootless import BothNetworks  # most proxies have one network
+    from .relay.rootless import BothNetworks  # most proxies have one network
 
     network = BothNetworks(rootless, bound)
     engine = Engine(load, outliers, network=network)

@@ -10,12 +10,12 @@ from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.transport.tasks import TaskGroup
 
-from . import handover
-from .dns import DnsServer
-from .follower import Follower
-from .listeners import Listeners
+from .dns.server import DnsServer
+from .relay import handover
+from .relay.listeners import Listeners
 from .routes.trigger import Trigger
 from .routes.wiring import Proxy
+from .sync.follower import Follower
 
 RPC_GRACE_S: Final = 1.0
 RESPONSES_S: Final = 2.0

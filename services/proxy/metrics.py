@@ -10,8 +10,8 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.metrics import counter, gauge, labelled, labelled_histogram
 
-from .engine import Engine
-from .syncs import Syncs
+from .relay.engine import Engine
+from .sync.syncs import Syncs
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric

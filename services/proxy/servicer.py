@@ -11,7 +11,7 @@ from .core.balancer import Load
 from .core.outliers import Outliers
 from .core.pages import page
 from .core.table import Route
-from .listeners import Listeners
+from .relay.listeners import Listeners
 
 BACKENDS_SHOWN_MAX = 100
 REVEALED = ("services", "endpointslices.discovery.k8s.io", "pods")

@@ -28,10 +28,10 @@ from .core.cluster import Cluster
 from .evict import Evictor
 from .extenders import Extenders
 from .loop import Scheduler
+from .metrics import SchedulerMetrics
 from .profiles import profiles_of
 from .report.events import Reporter
 from .report.explanations import serve_explanations
-from .report.metrics import SchedulerMetrics
 from .settings import read
 
 COMPONENT = "default-scheduler"

@@ -11,7 +11,7 @@ from .config import Config
 def main() -> int:
     """Run until SIGTERM; return the exit code."""
     if sys.argv[1:2] == ["snapshot"]:
-        from . import snapshot_cli
+        from .backup import snapshot_cli
 
         return snapshot_cli.main(sys.argv[2:])
     return run("pybernetes-store", Config, start)

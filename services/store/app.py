@@ -12,19 +12,19 @@ from pybernetes.component.run import DRAIN_GRACE_S, Service
 from pybernetes.component.tls import tls_files
 from pybernetes.transport.http.front import Front
 
-from .authorized_store import Tokens
-from .candidates import Candidates
 from .config import Config
 from .core.state import Applied
-from .directory import locked_directory
-from .disk import NoFsyncDisk, SystemDisk
+from .keyspace.authorized_store import Tokens
+from .keyspace.candidates import Candidates
+from .keyspace.watching import Hub
+from .member.replica import open_replica
 from .metrics import StoreMetrics
 from .raft.node import Node
-from .replica import open_replica
-from .services import register
-from .space import Reserve
+from .servicers.services import register
 from .status_http import StatusPages
-from .watching import Hub
+from .storage.directory import locked_directory
+from .storage.disk import NoFsyncDisk, SystemDisk
+from .storage.space import Reserve
 
 RESPONSE_BYTES_MAX = 2**31 - 1
 """Maximum response size, as in etcd: kube-apiserver reads up to 10,000 keys at once."""

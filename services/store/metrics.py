@@ -9,10 +9,10 @@ from pybernetes.component.rpc.metrics import call_metrics
 from pybernetes.component.rpc.server import RpcServer
 
 from .core.alarms import RaisedAlarm
+from .keyspace.store import Store
+from .keyspace.watching import Hub
 from .raft.journal import Journal
 from .servicers.maintenance import ETCD_VERSION
-from .store import Store
-from .watching import Hub
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric

@@ -11,8 +11,8 @@ from pybernetes.transport.http.request import Request
 
 from .core.command import AlarmType, Range
 from .core.errors import NoLeader, StoreError, UserEmpty
+from .keyspace.store import Store
 from .servicers.maintenance import ETCD_VERSION
-from .store import Store
 
 CHECK_S = 5.0
 """The health check timeout."""

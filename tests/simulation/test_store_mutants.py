@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.store import leader_tasks, snapshots, wal
 from pybernetes.services.store.core import watch
+from pybernetes.services.store.member import leader_tasks
 from pybernetes.services.store.raft import engine, journal, library, node, reads
+from pybernetes.services.store.storage import snapshots, wal
 from tests.support import disk
 from tests.support.simulated_store.run import Failed, run
 from tests.support.simulated_store.truth import Violation
@@ -141,7 +142,7 @@ def drops_a_watch_event_during_catch_up(patch: Patch) -> None:
     def catch_up(mvcc: Any, watcher: watch.Watcher) -> Any:
         return original(mvcc, watcher)[1:]
 
-    patch.setattr("pybernetes.services.store.watching.catch_up", catch_up)
+    patch.setattr("pybernetes.services.store.keyspace.watching.catch_up", catch_up)
 
 
 def keeps_lease_deadlines_after_election(patch: Patch) -> None:

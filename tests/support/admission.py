@@ -11,10 +11,10 @@ import orjson
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver.admission.chain import Attributes
 from pybernetes.services.apiserver.core.watching.entry import Entry
 from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache
 from pybernetes.services.apiserver.storage import paths
+from pybernetes.services.apiserver.writing.admission_chain import Attributes
 
 
 class Objects:

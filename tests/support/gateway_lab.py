@@ -23,7 +23,7 @@ from pybernetes.services.proxy.core.gateway import model
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.gateway.limits import GatewayLimits
 from pybernetes.services.proxy.gateway.server import Address, GatewayServer
-from pybernetes.services.proxy.sockets import Network
+from pybernetes.services.proxy.relay.sockets import Network
 from pybernetes.transport import key_pairs
 from tests.support.waiting import eventually
 

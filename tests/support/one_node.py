@@ -20,16 +20,16 @@ from pybernetes.services.nodeagent.cgroups.pods import open_groups
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.devices.pods import PodDevices
-from pybernetes.services.nodeagent.node.addresses import AddressPool
-from pybernetes.services.nodeagent.node.machine import allocatable_of
+from pybernetes.services.nodeagent.host.machine import allocatable_of
 from pybernetes.services.nodeagent.pods.actions import PodActions
+from pybernetes.services.nodeagent.pods.addresses import AddressPool
 from pybernetes.services.nodeagent.pods.prober import Prober
 from pybernetes.services.nodeagent.pods.references import ReferenceReader
-from pybernetes.services.nodeagent.pods.tokens import Tokens
 from pybernetes.services.nodeagent.runtime.process.shims import SERVE
 from pybernetes.services.nodeagent.runtime.protocol import ContainerRuntime
 from pybernetes.services.nodeagent.volumes.pods import PodVolumes
 from pybernetes.services.nodeagent.volumes.sources import Sources
+from pybernetes.services.nodeagent.volumes.tokens import Tokens
 
 from . import local_containerd
 from .builders import pod_tree

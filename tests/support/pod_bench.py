@@ -15,7 +15,7 @@ from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.services.nodeagent.runtime.choose import cleanup
+from pybernetes.services.nodeagent.node.runtimes import cleanup
 from pybernetes.testing.ports import free_port
 
 from . import one_node

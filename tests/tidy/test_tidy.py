@@ -31,7 +31,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/transport/server_call.py": "one call's handler: the error becomes its status",
     "pybernetes/transport/stream_calls.py": "a caller's iterator: the error becomes the status",
     "pybernetes/transport/http2.py": "one stream: its handler must not close the connection",
-    "services/apiserver/housekeeping.py": "housekeeping: a damaged object must not stop the server",
+    "services/apiserver/controllers/housekeeping.py": "a damaged object must not stop the server",
     "services/controller/shell.py": "one key's sync",
     "services/proxy/core/routes/references.py": "one Ingress, route or Gateway: it is closed",
     "services/proxy/gateway/dispatch.py": "one request: the error is logged and becomes a 500",
@@ -53,8 +53,8 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/transport/http/http2.py": "one request of HTTP/2",
     "services/scheduler/core/plugins/out_of_tree.py": "a user's plugin: reported on the pod",
     "services/scheduler/profiles.py": "a user's plugin is created: the error names it",
-    "services/store/disk.py": "a thread: the error goes to the caller",
-    "services/proxy/engine.py": "callbacks of the loop: the error is handed to the process's task",
+    "services/store/storage/disk.py": "a thread: the error goes to the caller",
+    "services/proxy/relay/engine.py": "callbacks of the loop: the error goes to the process's task",
 }
 
 

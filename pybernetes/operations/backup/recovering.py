@@ -11,7 +11,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
 from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import sync_directory
 from pybernetes.machinery import timestamps
-from pybernetes.services.store.offline import Replayed
+from pybernetes.services.store.backup.offline import Replayed
 
 from ..machines import local, peers, roster
 from ..systemd import service as systemd

@@ -13,8 +13,8 @@ from pybernetes.cluster import launch, plan, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import sync_directory
-from pybernetes.services.store import backups
-from pybernetes.services.store.disk import DiskFailed
+from pybernetes.services.store.backup import backups
+from pybernetes.services.store.storage.disk import DiskFailed
 
 from ..machines import local
 from ..systemd import service as systemd

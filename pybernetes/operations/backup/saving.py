@@ -13,9 +13,9 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+from pybernetes.services.store.backup.offline import Replayed, replay
 from pybernetes.services.store.core.state import State
-from pybernetes.services.store.directory import WrongDirectory
-from pybernetes.services.store.offline import Replayed, replay
+from pybernetes.services.store.storage.directory import WrongDirectory
 
 from . import archive, control_plane, etcd, stores
 from .archive import Manifest

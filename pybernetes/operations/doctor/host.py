@@ -48,9 +48,9 @@ def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
 
 
 def _policies(*, will_load: bool) -> Check:
-    from pybernetes.services.proxy import firewall, host_firewall
+    from pybernetes.services.proxy.firewall import host_firewall, pod_network
 
-    if firewall.is_bridge_filtered():
+    if pod_network.is_bridge_filtered():
         return Check("policies", OK, "br_netfilter is loaded")
     if will_load:
         with suppress(OSError):  # no modprobe, or no such module

@@ -14,7 +14,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import wire
-from pybernetes.services.apiserver.http.upstream import SWITCHING, Pipe
+from pybernetes.services.apiserver.backends.upstream import SWITCHING, Pipe
 from pybernetes.streaming import sockets
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.opening import HttpOpening

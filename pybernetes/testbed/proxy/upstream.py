@@ -12,7 +12,7 @@ from pybernetes.client.kubeconfig import Access
 from pybernetes.component.tls import client_ssl_context
 from pybernetes.component.trust import client_context
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.apiserver.http.upstream import SWITCHING, Exchange, Head
+from pybernetes.services.apiserver.backends.upstream import SWITCHING, Exchange, Head
 
 CONNECT_S: Final = 30.0
 HEAD_S: Final = 300.0

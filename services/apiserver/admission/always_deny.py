@@ -3,7 +3,7 @@
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 
 class AlwaysDeny:

@@ -13,7 +13,7 @@ from ..auth.authz import Authorizers
 from ..core import trees
 from ..core.auth.grants import Access
 from ..core.rules import certificate_rules
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 GROUP = "certificates.k8s.io"
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"

@@ -15,7 +15,7 @@ from ..core.auth.grants import Access
 from ..core.auth.impersonation import NODE_NAME
 from ..core.resource import Requester
 from ..core.rules import checks
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 
 class ResourceClaimStatus:

@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Resource
 
 from ..core import trees
 from ..core.rules import checks
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .namespace_lifecycle import namespace_of
 from .summary import Objects
 

@@ -5,7 +5,7 @@ from pybernetes.machinery.errors import TooManyRequests
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core.admission import event_limits
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 
 class EventRateLimit:

@@ -16,10 +16,9 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache
 
-from .. import request_notes
 from ..auth.kubeconfig import webhook
-from ..core import trees
-from .chain import Attributes
+from ..core import request_notes, trees
+from ..writing.admission_chain import Attributes
 
 TIMEOUT_S: Final = 30.0
 TRIES: Final = 5

@@ -8,7 +8,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
 from ..core.rules import checks
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 _ALWAYS: Final = "Always"
 

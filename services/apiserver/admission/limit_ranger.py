@@ -12,7 +12,7 @@ from ..core.watching.selection import Selection
 from ..core.writing import limits
 from ..storage import paths
 from ..storage.cache import Caches
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 RANGES = Resource("", "v1", "LimitRange", "limitranges", namespaced=True)
 _HANDLED = frozenset(

@@ -15,7 +15,7 @@ from pybernetes.rules.service_accounts import user_of
 from ..auth.authn import UNSECURED
 from ..core import trees
 from ..core.rules import ips
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 _RESOURCES: Final = {("", "endpoints"), ("discovery.k8s.io", "endpointslices")}
 _UNRESTRICTED: Final = {UNSECURED.name, user_of("kube-system", "endpointslicemirroring-controller")}

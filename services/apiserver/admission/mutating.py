@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from ..storage.cache import Caches
-from .chain import Mutating
+from ..writing.admission_chain import Mutating
 from .limit_ranger import LimitRanger
 from .namespace_lifecycle import OpenNamespaces
 from .networking import DefaultIngressClass

@@ -8,8 +8,8 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core.watching.entry import Entry
 from ..storage import paths
+from ..writing.admission_chain import Attributes
 from ..writing.namespaces import NAMESPACES, check_deletable, check_open, is_certainly_active
-from .chain import Attributes
 from .summary import Objects
 
 

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
+from ..writing.admission_chain import Attributes
 from ..writing.namespaces import NAMESPACES
-from .chain import Attributes
 from .namespace_lifecycle import namespace_of
 from .summary import Objects
 

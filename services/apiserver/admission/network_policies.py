@@ -10,9 +10,9 @@ from pybernetes.machinery.resource import Resource
 from pybernetes.rules.node_labels import SIMULATED
 
 from ..core import trees
-from ..request_notes import warn
+from ..core.request_notes import warn
 from ..storage.cache import Caches
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .placement import NODES
 
 _POLICIES: Final = ("networking.k8s.io", "networkpolicies")

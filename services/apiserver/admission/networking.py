@@ -7,9 +7,8 @@ from pybernetes.contracts import ingress_annotations
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import request_notes
-from ..core import trees
-from .chain import Attributes
+from ..core import request_notes, trees
+from ..writing.admission_chain import Attributes
 from .summary import Objects, Summary
 
 CLASSES: Final = Resource(

@@ -12,7 +12,7 @@ from ..core.auth.node_restriction import RULES, NodeWrite
 from ..core.resource import Requester
 from ..storage import paths
 from ..storage.cache import Caches
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 _PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 _NODES = Resource("", "v1", "Node", "nodes", namespaced=False)

@@ -12,8 +12,8 @@ from pybernetes.machinery.resource import Json, Resource
 from ..auth.authz import Authorizers
 from ..core import trees
 from ..core.auth.grants import ALL, Access
-from ..served_resources import ServedResources
-from .chain import Attributes
+from ..core.served_resources import ServedResources
+from ..writing.admission_chain import Attributes
 
 _OWNERS = "metadata.ownerReferences"
 _BLOCK_DELETION_DENIED = (

@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
 from ..storage import paths
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .namespace_lifecycle import namespace_of
 from .summary import Objects
 

@@ -12,7 +12,7 @@ from pybernetes.rules import quota
 
 from ..core import trees
 from ..storage import paths
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .placement import NODES
 from .summary import Objects
 

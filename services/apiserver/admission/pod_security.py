@@ -8,14 +8,13 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.releases import LATEST
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import request_notes
-from ..core import trees
+from ..core import request_notes, trees
 from ..core.admission.pod_security import levels, templates
 from ..core.admission.pod_security.levels import PREFIX, Policy
 from ..core.watching.selection import Selection
 from ..storage import paths
+from ..writing.admission_chain import Attributes
 from ..writing.namespaces import NAMESPACES
-from .chain import Attributes
 from .namespace_lifecycle import namespace_entry
 from .summary import Objects
 

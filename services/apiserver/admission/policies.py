@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.cached import cached_property
 
 from ..core.admission.matching import RequestTarget
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .policy_settings import PolicySettings
 from .summary import Summary
 

@@ -12,7 +12,7 @@ from ..auth.authz import Authorizers
 from ..core.auth.grants import Access
 from ..core.missing_input import MissingInput
 from ..core.resource import Requester
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 
 class _PendingCheck(MissingInput):

@@ -12,10 +12,10 @@ import orjson
 from pybernetes.machinery.errors import Quoted
 from pybernetes.machinery.resource import Json
 
-from .. import request_notes
+from ..core import request_notes
 from ..core.admission.policies.validating import Denial, ValidatingPolicy
-from ..decision_runner import run_decision
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
+from ..writing.decision_runner import run_decision
 from .policy_authorizer import AuthorizerChecks
 from .policy_matching import Case, Cases, refusal, unconfigured
 

@@ -23,10 +23,10 @@ from ..core.watching.selection import Selection
 from ..core.webhooks.reviews import resource_fields as place_in_review
 from ..core.webhooks.reviews import user_info
 from ..core.writing import versions
-from ..decision_runner import run_decision
 from ..storage import paths
+from ..writing.admission_chain import Attributes
+from ..writing.decision_runner import run_decision
 from ..writing.namespaces import NAMESPACES
-from .chain import Attributes
 from .namespace_lifecycle import namespace_of
 from .policy_authorizer import AuthorizerChecks
 from .policy_settings import PolicySettings

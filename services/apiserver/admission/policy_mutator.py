@@ -14,9 +14,9 @@ from pybernetes.schema.types import Type
 from ..core import strategies, trees
 from ..core.admission.expressions import Fault
 from ..core.admission.policies.mutating import MutatingPolicy
-from ..decision_runner import run_decision
 from ..wire.decode import FieldValidation, normalised
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
+from ..writing.decision_runner import run_decision
 from .policy_authorizer import AuthorizerChecks
 from .policy_matching import Case, Cases, refusal, unconfigured
 

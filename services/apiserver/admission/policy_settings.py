@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pybernetes.primitives.dataclass import dataclass
 
 from ..auth.authz import Authorizers
-from ..served_resources import ServedResources
+from ..core.served_resources import ServedResources
 from .summary import Objects
 
 

@@ -9,8 +9,8 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
 from ..core.custom.kind import CustomResource
-from ..served_resources import ServedResources
-from .chain import Attributes
+from ..core.served_resources import ServedResources
+from ..writing.admission_chain import Attributes
 from .policies import VALIDATING
 from .views import Views
 

@@ -8,7 +8,7 @@ from pybernetes.machinery.resource import Resource
 from ..core import trees
 from ..core.admission import priorities
 from ..core.resources.priorityclasses import SYSTEM_PRIORITIES
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .summary import Objects, Summary
 
 CLASSES: Final = Resource(

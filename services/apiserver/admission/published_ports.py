@@ -14,7 +14,7 @@ from ..auth.authz import Authorizers
 from ..core import trees
 from ..core.auth.grants import Access
 from ..core.rules import checks
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 VERB = "publish"
 _ANNOTATIONS = (ANNOTATION, LOCALHOST_PORTS)

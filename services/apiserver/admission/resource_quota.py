@@ -29,7 +29,7 @@ from ..core.writing import charging
 from ..storage import paths
 from ..storage.cache import Caches
 from ..storage.etcd import KeyValue
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 QUOTAS = Resource("", "v1", "ResourceQuota", "resourcequotas", namespaced=True)
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)

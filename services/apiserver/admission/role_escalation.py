@@ -15,7 +15,7 @@ from ..core import trees
 from ..core.auth import escalation, grants
 from ..core.auth.grants import ALL, Access, Grant, PathGrant, ResourceGrant
 from ..core.resource import Requester
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 _EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
 _GC_FIELDS = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")

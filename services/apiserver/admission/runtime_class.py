@@ -8,7 +8,7 @@ from pybernetes.machinery.resource import Json, Resource
 from ..core import trees
 from ..core.admission import runtime_classes
 from ..storage import paths
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .summary import Objects
 
 CLASSES: Final = Resource("node.k8s.io", "v1", "RuntimeClass", "runtimeclasses", namespaced=False)

@@ -11,7 +11,7 @@ from ..core.resources.pod_annotations import MIRROR
 from ..core.watching.selection import Selection
 from ..storage import paths
 from ..storage.cache import Caches
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=True)
 DEFAULT = "default"

@@ -15,7 +15,7 @@ from ..core.resources.volume_columns import BETA_CLASS_ANNOTATION
 from ..core.watching.selection import Selection
 from ..storage import paths
 from ..storage.cache import Caches
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 CLASSES: Final = Resource(
     "storage.k8s.io", "v1", "StorageClass", "storageclasses", namespaced=False

@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json, Resource
 from ..core import trees
 from ..core.admission import tolerations
 from ..core.resources.pods import qos_class
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .namespace_lifecycle import namespace_of
 from .summary import Objects
 

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from pybernetes.component.clock import Clock
 
 from ..storage.cache import Caches
+from ..writing.admission_chain import Validating
 from .certificates import (
     CertificateApproval,
     CertificateSigning,
     CertificateSubjectRestriction,
 )
-from .chain import Validating
 from .claim_status import ResourceClaimStatus
 from .device_admins import DeviceAdmins
 from .limit_ranger import LimitRanger

@@ -16,7 +16,7 @@ from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import WatchCache
 from ..storage import paths
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 
 AUTOSCALERS: Final = Resource(
     "autoscaling.k8s.io", "v1", "VerticalPodAutoscaler", "verticalpodautoscalers", namespaced=True

@@ -7,9 +7,9 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
 from ..core.admission.matching import RequestTarget
+from ..core.served_resources import ServedResources
 from ..core.webhooks.reviews import Kind
 from ..core.writing import versions
-from ..served_resources import ServedResources
 
 
 class Views:

@@ -12,18 +12,17 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.errors import ApiError, BadRequest, Internal
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import request_notes
-from ..core import trees
+from ..core import request_notes, trees
 from ..core.admission.invocations import Invocation
 from ..core.admission.matching import NAMESPACES as OF_NAMESPACES
 from ..core.admission.matching import RequestTarget, in_namespace, namespace_labels
 from ..core.webhooks import reviews
 from ..core.webhooks.hooks import Hook
 from ..core.webhooks.reviews import Verdict
-from ..decision_runner import run_decision
 from ..storage import paths
+from ..writing.admission_chain import Attributes
+from ..writing.decision_runner import run_decision
 from ..writing.namespaces import NAMESPACES
-from .chain import Attributes
 from .views import Views
 from .webhook_settings import WebhookSettings
 

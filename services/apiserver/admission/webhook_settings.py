@@ -8,8 +8,8 @@ from pybernetes.component.ids import Ids
 from pybernetes.primitives.dataclass import dataclass
 
 from ..auth.authz import Authorizers
-from ..served_resources import ServedResources
-from ..webhooks.client import Webhooks
+from ..backends.webhooks.client import Webhooks
+from ..core.served_resources import ServedResources
 from .summary import Objects
 from .webhook_metrics import WebhookMetrics
 

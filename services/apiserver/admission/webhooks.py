@@ -16,11 +16,10 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.cached import cached_property
 from pybernetes.transport.tasks import TaskGroup
 
-from .. import request_notes
-from ..core import trees
+from ..core import request_notes, trees
 from ..core.admission.matching import RequestTarget
 from ..wire.decode import FieldValidation, normalised
-from .chain import Attributes
+from ..writing.admission_chain import Attributes
 from .summary import Summary
 from .webhook_settings import WebhookSettings
 

@@ -15,12 +15,12 @@ from pybernetes.machinery.resource import Json
 from ..core import trees
 from ..core.auth import jwt_settings
 from ..core.auth.jwt_settings import Issuer
-from ..settings_file import load, raise_if_invalid
+from ..settings.options import AuthenticationOptions
+from ..settings.settings_file import load, raise_if_invalid
 from .authn import TokenAuthenticator
 from .expressions import compiled
 from .kubeconfig import webhook
 from .openid_tokens import ALGORITHMS, OpenIdTokens
-from .options import AuthenticationOptions
 from .reloaded_tokens import ReloadedTokens
 from .token_cache import TokenCache
 from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook

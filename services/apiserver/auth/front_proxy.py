@@ -11,8 +11,8 @@ from pybernetes.transport.client_certificates import ClientCertVerifier
 from pybernetes.transport.http.request import Headers
 from pybernetes.transport.subjects import names_of
 
+from ..settings.options import AuthenticationOptions
 from .authn import User, with_implied_group
-from .options import AuthenticationOptions
 
 
 class FrontProxy:

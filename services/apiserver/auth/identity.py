@@ -10,8 +10,8 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config
 from ..core import trees
+from ..core.served_resources import ServedResources
 from ..reading.reader import Reader
-from ..served_resources import ServedResources
 from ..writing.registry import Registry
 from .authn import Authenticators, StaticTokens, TokenAuthenticator, load_tokens
 from .authz import Authorizers

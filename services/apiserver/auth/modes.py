@@ -13,8 +13,8 @@ from ..core.auth import authorization_settings
 from ..core.auth.authorization_settings import MODES, REVIEWS, WEBHOOK, Mode, Webhook
 from ..core.auth.grants import ALL, Access, PathGrant, ResourceGrant, Verdict
 from ..core.resource import Requester
+from ..settings.authorization import DEFAULT_MODES, AuthorizationOptions
 from ..storage.cache import Caches
-from .authorization_options import DEFAULT_MODES, AuthorizationOptions
 from .authz import Authorizer, Authorizers, Permissions
 from .nodes import Nodes
 from .rbac import Rbac
@@ -114,7 +114,7 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
 
 
 def _from_file(options: AuthorizationOptions) -> list[Mode]:
-    from ..settings_file import load, raise_if_invalid
+    from ..settings.settings_file import load, raise_if_invalid
     from .expressions import compiled
 
     file = options.authorization_config

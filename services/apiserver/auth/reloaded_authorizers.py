@@ -7,7 +7,7 @@ from pybernetes.component.clock import Clock
 
 from ..core.auth.grants import Access, Verdict
 from ..core.resource import Requester
-from ..reloaded_settings import ReloadedSettings
+from ..settings.reloaded import ReloadedSettings
 from .authz import Authorizers, Permissions
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock
 
-from ..reloaded_settings import ReloadedSettings
+from ..settings.reloaded import ReloadedSettings
 from .authn import Identified
 from .openid_tokens import OpenIdTokens
 

@@ -15,7 +15,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
-from ..settings_file import state_of
+from ..settings.settings_file import state_of
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ec import (

@@ -11,7 +11,7 @@ from pybernetes.machinery.errors import ApiError, Unauthorized
 from pybernetes.machinery.resource import Json
 
 from ..core import trees
-from ..served_resources import ServedResources
+from ..core.served_resources import ServedResources
 from ..writing.registry import Registry
 
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"

@@ -24,9 +24,9 @@ from ..core.auth import claims as tokens
 from ..core.auth.account_volumes import TOKEN_LIFETIME_S
 from ..core.auth.claims import Claims, Ref
 from ..core.rules import checks
+from ..core.served_resources import ServedResources
 from ..core.watching.entry import Entry
 from ..reading.reader import Reader
-from ..served_resources import ServedResources
 from .authn import Identified, User, service_account_groups
 from .signing import Signer
 from .token_uses import TokenUses

@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import Internal
 from pybernetes.transport.http.reply import Reply
 
 from ..reading.watching import BOOKMARK_S
-from .messages import Events
+from ..wire.messages import Events
 
 BATCH_SIZE: Final = 64
 """Clients served per event loop iteration: about a millisecond with TLS."""

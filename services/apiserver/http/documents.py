@@ -20,10 +20,10 @@ from ..config import Config
 from ..core.aggregation.descriptions import GroupVersionDiscovery
 from ..core.custom.definition import Definition
 from ..core.discovery import Discovery
-from ..served_resources import ServedResources
+from ..core.served_resources import ServedResources
+from ..wire.messages import JSON_TYPE, Request, Response
+from ..wire.negotiate import AGGREGATED, PROTOBUF_TYPE, Form, form
 from .health import CHECKS, Health
-from .messages import JSON_TYPE, Request, Response
-from .negotiate import AGGREGATED, PROTOBUF_TYPE, Form, form
 from .openid import CONFIGURATION, KEYS
 from .render import response
 from .static_documents import NO_CACHE, DocumentCache

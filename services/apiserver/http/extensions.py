@@ -21,15 +21,15 @@ from pybernetes.transport import key_pairs
 from pybernetes.transport.http.reply import Disconnected
 
 from ..auth.authn import User
+from ..backends import tls_pipe
+from ..backends.agents import Nodes
+from ..backends.resolving import Upstream
+from ..backends.upstream import Exchange, Pipe
 from ..core import trees
 from ..core.aggregation import conditions
 from ..core.streams.proxying import Fields
-from ..nodes.agents import Nodes
-from ..nodes.backends import Upstream
 from ..operations import Operations, Target
-from . import tls_pipe
 from .proxy import Proxying
-from .upstream import Exchange, Pipe
 from .upstreams import Upstreams
 
 TIMEOUT_S = 10.0

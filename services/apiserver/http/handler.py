@@ -28,31 +28,31 @@ from ..auth import impersonation
 from ..auth.authn import User
 from ..auth.authz import Authorizers
 from ..auth.callers import Callers
-from ..auth.filters import Filters
 from ..core.auth.accesses import SELECTOR_VERBS, access_to, with_selectors
 from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
+from ..core.served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED, deprecation_warning
 from ..core.tables.table import check_include
 from ..core.watching import list_rules
 from ..core.writing.scale import Scales
-from ..flow_control.admission import FlowControl
+from ..filters.authorization import Filters
+from ..filters.flow_control import FlowControl
 from ..operations import Operations, Target
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions
-from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED, deprecation_warning
+from ..wire.messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
+from ..wire.negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
 from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
 from .documents import RESOURCE_METRICS, Documents
-from .messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
-from .negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
 from .openid import OpenId
 from .paths import ResourcePath, parse, verb_of
 from .render import Renderer
 from .streams import NEEDS_CREATE, Streams
 
 if TYPE_CHECKING:
-    from ..audit.auditor import Auditor
+    from ..filters.audit.auditor import Auditor
 
 _NO_CACHE = ("Cache-Control", "no-cache, private")
 _CONVERSION_ERRORS = {

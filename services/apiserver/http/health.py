@@ -13,7 +13,7 @@ from pybernetes.formats.healthz import format_check, format_checks
 from pybernetes.machinery.errors import ApiError, Timeout
 
 from ..storage.cache import Caches
-from .messages import TEXT_TYPE, Request, Response
+from ..wire.messages import TEXT_TYPE, Request, Response
 
 CHECK_S = 2.0
 """The store is unhealthy if it does not respond within this time."""

@@ -9,12 +9,12 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from pybernetes.machinery.errors import Unavailable
 
-from ..nodes.agents import Nodes
-from ..nodes.backends import Upstream
-from ..nodes.direct import dialled
-from . import tls_pipe
+from ..backends import tls_pipe
+from ..backends.agents import Nodes
+from ..backends.direct import dialled
+from ..backends.resolving import Upstream
+from ..backends.upstream import Pipe
 from .proxy import Proxying
-from .upstream import Pipe
 
 
 class KubeletProxying(Proxying):

@@ -16,7 +16,7 @@ from pybernetes.formats.channels import OUTCOME, STDOUT
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.opening import Opening, Socket
 
-from .messages import Request, Upgrade
+from ..wire.messages import Request, Upgrade
 
 BINARY, BASE64 = "binary.k8s.io", "base64.binary.k8s.io"
 PROTOCOLS: Final = (BINARY, BASE64, *channels.WEBSOCKET_PROTOCOLS)

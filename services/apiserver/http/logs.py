@@ -14,12 +14,12 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.query import Query
 
+from ..backends.agents import Nodes
 from ..core import trees
 from ..core.rules import checks
 from ..core.streams.containers import choose
-from ..nodes.agents import Nodes
+from ..wire.messages import TEXT_TYPE, Answer, Request, Response, Stream
 from . import log_socket
-from .messages import TEXT_TYPE, Answer, Request, Response, Stream
 
 STREAM_S = 4 * 3600.0
 """Maximum duration of a followed log, as in the kubelet."""

@@ -22,9 +22,9 @@ from ..core.aggregation.swagger import merged
 from ..core.custom import documents as custom_documents
 from ..core.custom.definition import Definition
 from ..core.emulation.openapi import revised
-from ..served_resources import ServedResources
-from .messages import JSON_TYPE, Request, Response
-from .negotiate import accepted
+from ..core.served_resources import ServedResources
+from ..wire.messages import JSON_TYPE, Request, Response
+from ..wire.negotiate import accepted
 from .static_documents import Document
 
 CACHE_LIFETIME = timedelta(days=365)

@@ -11,7 +11,7 @@ import orjson
 from pybernetes.machinery.resource import Json
 
 from ..auth.signing import Signer
-from .messages import JSON_TYPE, Request, Response
+from ..wire.messages import JSON_TYPE, Request, Response
 
 CONFIGURATION, KEYS = "/.well-known/openid-configuration", "/openid/v1/jwks"
 _KEYS_TYPE = "application/jwk-set+json"

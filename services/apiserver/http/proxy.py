@@ -15,12 +15,12 @@ from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.http.request import HttpError, split_target
 from pybernetes.transport.tasks import TaskGroup
 
+from ..backends import tls_pipe
+from ..backends.agents import Nodes
+from ..backends.resolving import Upstream, connected
+from ..backends.upstream import SWITCHING, Exchange, Head, Pipe
 from ..core.streams import proxying
 from ..core.streams.pages import page_of
-from ..nodes.agents import Nodes
-from ..nodes.backends import Upstream, connected
-from . import tls_pipe
-from .upstream import SWITCHING, Exchange, Head, Pipe
 
 log = get_logger("proxy")
 

@@ -13,11 +13,11 @@ from pybernetes.component.metrics import Histogram
 from pybernetes.primitives.memo import BoundedCache
 from pybernetes.transport.http import request as http
 
-from .. import request_notes
+from ..core import request_notes
 from ..core.auth.grants import Access
-from ..served_resources import ServedResources
+from ..core.served_resources import ServedResources
 from ..storage.etcd_timings import DURATIONS_S
-from .messages import Answer, Response
+from ..wire.messages import Answer, Response
 from .paths import ResourcePath, parse
 
 SIZES: Final = tuple(10.0**power for power in range(3, 10))

@@ -25,10 +25,10 @@ from ..reading import watching
 from ..reading.reader import Listed
 from ..reading.watching import Bookmark, WatchItem
 from ..wire import decode, protobuf
+from ..wire.body import ListBody
 from ..wire.encoding import json_items_of, protobuf_of
-from .body import ListBody
-from .messages import JSON_TYPE, Response
-from .negotiate import PARTIAL, PROTOBUF_TYPE, TABLE, Form
+from ..wire.messages import JSON_TYPE, Response
+from ..wire.negotiate import PARTIAL, PROTOBUF_TYPE, TABLE, Form
 
 PRETTY_BYTES_MAX = 4 << 20
 """Larger responses are not pretty-printed."""

@@ -8,11 +8,11 @@ from ..core.rules import checks
 from ..core.watching.unreadable import OPTION
 from ..operations import Selectors
 from ..wire.decode import field_validation
+from ..wire.messages import Request
+from ..wire.negotiate import body_type
 from ..writing.ownership import NAME_CHARS_MAX, UNKNOWN, check_manager
 from ..writing.patches import PatchType
 from ..writing.registry import Options
-from .messages import Request
-from .negotiate import body_type
 
 _OPTIONS = {
     method: Resource("meta.k8s.io", "v1", f"{verb}Options", f"{verb.lower()}options", False)

@@ -21,12 +21,9 @@ from pybernetes.transport.http.request import HttpError
 from pybernetes.transport.peer import Check
 from pybernetes.transport.tasks import TaskGroup
 
-from .. import request_notes
+from ..core import request_notes
 from ..core.watching import deflate
-from .broadcast import Broadcast, FanOut
-from .encodings import accepts_gzip
-from .handler import Handler
-from .messages import (
+from ..wire.messages import (
     Answer,
     Events,
     Headers,
@@ -36,12 +33,15 @@ from .messages import (
     Upgrade,
     with_warnings,
 )
-from .negotiate import error_form
+from ..wire.negotiate import error_form
+from .broadcast import Broadcast, FanOut
+from .encodings import accepts_gzip
+from .handler import Handler
 from .recording import Recorder
 from .render import error_response
 
 if TYPE_CHECKING:
-    from ..audit.auditor import Auditor
+    from ..filters.audit.auditor import Auditor
 
 AUDIT_ID = "Audit-Id"
 

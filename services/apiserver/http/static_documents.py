@@ -7,8 +7,8 @@ from collections.abc import Callable
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.trimmed import trimmed
 
+from ..wire.messages import Headers, Request, Response
 from .encodings import accepts_gzip
-from .messages import Headers, Request, Response
 
 GZIP_BYTES_MIN = 1_400
 """A smaller document fits in one packet uncompressed."""

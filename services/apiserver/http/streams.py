@@ -23,13 +23,13 @@ from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.query import Query
 
 from ..auth.authn import User
+from ..backends.agents import Nodes
 from ..core import trees
 from ..core.streams.containers import choose, spec_of
 from ..core.streams.proxying import ProxyName, parse_name, split_target
-from ..nodes.agents import Nodes
 from ..operations import Operations, Target
+from ..wire.messages import TEXT_TYPE, Answer, Request, Response, Upgrade
 from . import logs
-from .messages import TEXT_TYPE, Answer, Request, Response, Upgrade
 
 if TYPE_CHECKING:
     from .extensions import Extension

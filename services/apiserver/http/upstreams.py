@@ -11,9 +11,9 @@ from pybernetes.contracts import node_agents
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 
+from ..backends.resolving import Upstream, port_named, ready_endpoints
 from ..core import trees
 from ..core.streams.proxying import DEFAULT_PORTS, HTTP, ProxyName, parse_name, parse_port
-from ..nodes.backends import Upstream, port_named, ready_endpoints
 from ..operations import Operations, Selectors, Target
 from ..reading.reader import ListOptions
 

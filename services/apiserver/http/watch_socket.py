@@ -10,7 +10,7 @@ from pybernetes.streaming import sockets
 from pybernetes.transport.http.opening import Opening, Socket
 
 from ..reading.watching import Watch
-from .messages import JSON_TYPE, Request, Response, Upgrade, WatchEncoder
+from ..wire.messages import JSON_TYPE, Request, Response, Upgrade, WatchEncoder
 
 
 def upgrade(request: Request, watch: Watch, encoder: WatchEncoder, content_type: str) -> Upgrade:

@@ -14,8 +14,8 @@ from pybernetes.machinery.errors import NotAcceptable
 from pybernetes.machinery.resource import Json
 
 from ..wire.decode import JSON_TYPE, YAML_TYPE
-from .messages import TEXT_TYPE, Response
-from .negotiate import Form, accepted
+from ..wire.messages import TEXT_TYPE, Response
+from ..wire.negotiate import Form, accepted
 from .render import response
 
 COMPONENT = "apiserver"

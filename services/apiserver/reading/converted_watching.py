@@ -10,8 +10,8 @@ from ..core.custom.versions import Unconverted
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import Delivery
 from ..core.writing import versions
-from ..custom.conversions import ensure_converted
 from ..storage.cache import Caches
+from .conversions import ensure_converted
 from .converted_fields import split
 from .watching import EventCounter, Watch, WatchItem, WatchOptions
 

@@ -19,10 +19,10 @@ from ..core.watching.list_rules import EXACT, check_list
 from ..core.watching.segments import Segment, cut
 from ..core.watching.selection import Selection
 from ..core.writing import versions
-from ..custom.conversions import ensure_converted
 from ..storage import paths
 from ..storage.cache import Caches
 from ..storage.etcd import CompactedError, Etcd, KeyValue, prefix_end
+from .conversions import ensure_converted
 from .converted_fields import split
 from .paging import NEWEST, Page, Snapshots, Token, expired, page
 

@@ -11,7 +11,7 @@ from ..core.watching.list_rules import check_watch
 from ..core.watching.selection import Selection
 from ..core.writing import versions
 from ..storage.cache import Caches, Owner
-from ..workers.coordination import Worker
+from ..storage.coordination import Worker
 from .reader import parse_version
 from .watching import EventCounter, Watch, WatchOptions
 

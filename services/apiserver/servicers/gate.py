@@ -18,21 +18,21 @@ from pybernetes.transport.http.request import Headers
 from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
 
-from .. import request_notes
 from ..auth.authn import User
 from ..auth.authz import Authorizers
 from ..auth.callers import Callers
-from ..auth.filters import Filters
+from ..core import request_notes
 from ..core.audit.event import Event, RequestInfo
 from ..core.auth.accesses import with_selectors
 from ..core.auth.grants import Access
-from ..flow_control.admission import FlowControl
-from ..http.messages import limited_warnings
+from ..core.served_resources import STREAMED
+from ..filters.authorization import Filters
+from ..filters.flow_control import FlowControl
 from ..http.recording import CallRecording, Recorder
-from ..served_resources import STREAMED
+from ..wire.messages import limited_warnings
 
 if TYPE_CHECKING:
-    from ..audit.auditor import Auditor
+    from ..filters.audit.auditor import Auditor
 
 WARNING_OVERHEAD_BYTES = 39
 """HTTP/2's overhead for a header besides its value. Clients accept 8 KiB of headers."""

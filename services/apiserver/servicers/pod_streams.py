@@ -20,9 +20,9 @@ from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.tasks import TaskGroup
 
+from ..backends.agents import Nodes
 from ..http import logs
 from ..http.streams import Streams, console_start, forward_start
-from ..nodes.agents import Nodes
 from . import descriptors
 from .gate import Call
 from .objects import ObjectsServicer

@@ -17,8 +17,8 @@ from pybernetes.transport.http.query import Query
 
 from ..core.auth.accesses import SELECTOR_VERBS, access_to
 from ..core.auth.grants import Access
+from ..core.served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
 from ..http.paths import parse, verb_of
-from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
 
 TARGET_BYTES_MAX = HttpLimits().target_bytes_max
 _cached_access = memoized(access_to)

@@ -7,8 +7,8 @@ import grpc
 from pybernetes.schema.scheme import Scheme
 from pybernetes.schema.typed_services import CUSTOM_RESOURCES, STREAMS, methods_of, service_name
 
+from ..backends.agents import Nodes
 from ..http.streams import Streams
-from ..nodes.agents import Nodes
 from .descriptors import request_class
 from .objects import ObjectsServicer
 

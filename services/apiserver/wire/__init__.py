@@ -1,1 +1,1 @@
-"""Request and response bodies: JSON, YAML and Kubernetes' protobuf."""
+"""Requests and responses, and their bodies in JSON, YAML and Kubernetes' protobuf."""

@@ -17,8 +17,8 @@ from pybernetes.transport import activation
 from .. import app
 from ..config import Config
 from ..storage.cache import Caches
+from ..storage.coordination import CoordinatedWorker
 from . import sockets
-from .coordination import CoordinatedWorker
 from .pool import Setup
 
 PR_SET_PDEATHSIG = 1

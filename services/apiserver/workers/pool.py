@@ -24,8 +24,8 @@ from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config
 from ..storage.cache import Caches
+from ..storage.coordination import CoordinatedWorker
 from . import sockets
-from .coordination import CoordinatedWorker
 from .sockets import CHUNK_BYTES, Counted, log
 from .upgrades import may_start_workers
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from pybernetes.component.logs import get_logger
 from pybernetes.transport.tasks import TaskGroup
 
-from .coordination import Answer
+from ..storage.coordination import Answer
 
 ANSWER_S: Final = 4.0
 """How long a worker may take to answer; longer than a cache waits for a revision."""

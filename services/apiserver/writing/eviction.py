@@ -14,10 +14,10 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import trees
+from ..core.served_resources import ServedResources
 from ..core.watching.selection import Selection
 from ..core.writing import disruption
 from ..reading.reader import Reader
-from ..served_resources import ServedResources
 from ..storage import paths
 from ..storage.cache import Caches
 from ..storage.etcd import partly_done

@@ -20,16 +20,16 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 
-from ..admission.chain import Attributes, Chain, Stages
 from ..core import strategies, trees
 from ..core.custom.kind import CustomResource
+from ..core.request_notes import warn_on_error
 from ..core.resource import Requester
 from ..core.warnings import object_warnings
 from ..core.writing import deletion, meta, scale, versions
-from ..decision_runner import run_decision
-from ..request_notes import warn_on_error
 from ..wire.decode import FieldValidation, normalised
+from .admission_chain import Attributes, Chain, Stages
 from .apply_configurations import check_creatable, inconvertible
+from .decision_runner import run_decision
 from .patches import Patch, PatchRequest, unchanged_members
 from .preparing import Options as Options
 from .preparing import Preparer

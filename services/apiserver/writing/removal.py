@@ -18,10 +18,10 @@ from ..core import strategies
 from ..core.auth.accesses import access_to
 from ..core.resource import Requester
 from ..core.writing import deletion, versions
-from ..decision_runner import run_decision
 from ..storage import paths
 from ..storage.cache import Caches
 from ..storage.etcd import Committed, Etcd, KeyValue, Transaction
+from .decision_runner import run_decision
 from .reviewing import Review
 from .transact import Decide, Decision, Leave, Remove, Store
 

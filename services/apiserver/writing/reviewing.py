@@ -11,10 +11,10 @@ from functools import partial
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 
-from ..admission.chain import Attributes, Chain, Stages
 from ..core import strategies
 from ..core.writing import versions
-from ..decision_runner import run_decision
+from .admission_chain import Attributes, Chain, Stages
+from .decision_runner import run_decision
 
 Want = Callable[[Json | None], Json]
 """Maps the stored object to the object that the client wants."""

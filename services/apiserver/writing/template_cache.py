@@ -8,11 +8,10 @@ from pybernetes.machinery import names, timestamps
 from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.schema.scheme import ResourceType
 
-from .. import request_notes
-from ..admission.chain import Chain
-from ..core import strategies, trees
+from ..core import request_notes, strategies, trees
 from ..core.writing import object_templates
 from ..wire.decode import RequestBody
+from .admission_chain import Chain
 from .preparing import Options
 from .registry import Written, creation, if_absent
 from .transact import Store, Transactor

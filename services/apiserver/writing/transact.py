@@ -20,14 +20,14 @@ from pybernetes.primitives.dataclass import dataclass
 from ..core import trees
 from ..core.watching.entry import Entry, value_of, with_version
 from ..core.watching.unreadable import decoding_fault
-from ..decision_runner import run_decision
 from ..storage import paths
 from ..storage.allocation import IP_ADDRESSES, Allocation
 from ..storage.cache import Caches
+from ..storage.coordination import Worker
 from ..storage.etcd import Committed, Etcd, KeyValue, LeaseLostError, Refused, Transaction
 from ..storage.expiry import Leases
-from ..workers.coordination import Worker
 from .charge import Charge
+from .decision_runner import run_decision
 from .namespaces import NAMESPACES, check_open, is_certainly_active
 
 RETRY_S = 34.0

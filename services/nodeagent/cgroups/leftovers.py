@@ -12,7 +12,7 @@ from typing import Final
 from pybernetes.component.logs import get_logger
 
 from ..core.resources.groups import PODS, Values
-from ..images.folders import EXCLUSIVE, SHARED, lock
+from ..host.folders import EXCLUSIVE, SHARED, lock
 from .hierarchy import Hierarchy
 
 ROOT: Final = re.compile(r"pybernetes-.+-[0-9a-f]{10}")

@@ -41,7 +41,7 @@ from ..core.resources.groups import (
     shares_of,
 )
 from ..core.resources.psi import Stalls
-from ..privileges import is_root
+from ..host.privileges import is_root
 from ..uninterrupted import in_thread
 from . import delegation, leftovers
 from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable, find

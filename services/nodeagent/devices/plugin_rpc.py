@@ -20,7 +20,7 @@ from pybernetes.transport.tasks import TaskGroup
 
 from ..boundaries import contained, restarted
 from ..core.devices.allocation import HEALTHY, registration_error
-from ..pods.connections import relay
+from ..runtime.connections import relay
 
 CONNECT_TIMEOUT_S: Final = 10.0
 CALL_TIMEOUT_S: Final = 30.0

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from pybernetes.component.logs import get_logger
 
-from ..inotify import short_path
+from ..host.inotify import short_path
 
 if TYPE_CHECKING:
     from .plugin_devices import PluginDevices

@@ -15,7 +15,6 @@ from pybernetes.rpc.node import v1_pb2, v1_pb2_grpc
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.request import Request
 
-from ..core.http.configuration import configuration
 from ..core.node.settings import Settings
 from ..node.credentials import Credentials
 from ..node.evictions import Evictions
@@ -25,6 +24,7 @@ from ..pods.manager import PodManager
 from ..servicers.node import NodeAgent
 from .api import KubeletApi
 from .claims import PvcMetrics
+from .configuration import configuration
 from .own_metrics import OwnMetrics
 from .relay import Relay
 from .requests import Requests

@@ -25,7 +25,7 @@ from ..core.node.stats import Summary
 from ..core.node.usage import NANOS
 from ..core.resources.files import Usage, total
 from ..core.resources.traffic import Traffic, traffic_of
-from ..node.machine import measure
+from ..host.machine import measure
 from ..node.meter import Measurement
 from ..node.statistics import Statistics
 

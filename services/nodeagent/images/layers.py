@@ -18,9 +18,9 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from ..core.images.manifests import Blob, ImageError, layer_names
+from ..host.folders import DIRECTORY_FLAGS
 from ..runtime.process import namespaces
 from ..uninterrupted import in_thread
-from .folders import DIRECTORY_FLAGS
 from .store import Store
 
 UNPACK = Path(__file__).with_name("unpack.py")

@@ -21,7 +21,7 @@ from typing import Any
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core.images.configuration import Configuration, configuration
-from . import folders
+from ..host import folders
 
 REMOVED = "removed-"
 """The name prefix of directories in `making/` that are being removed."""

@@ -24,9 +24,9 @@ from ..core.pods.plan import PodFailure
 from ..core.resources import eviction, pressure
 from ..core.resources.eviction import Eviction
 from ..core.resources.pressure import Availability, Pressure
+from ..host.machine import allocatable_of
 from ..pods.worker import PodWorker
 from .image_gc import ImageGarbageCollector
-from .machine import allocatable_of
 from .statistics import Statistics
 
 CHECK_INTERVAL_S: Final = 2.0

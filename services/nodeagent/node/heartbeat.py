@@ -36,12 +36,12 @@ from ..core.node.conditions import conditions, events
 from ..core.node.registration import CloudNode, Registration, labels, taints
 from ..core.node.report import Machine
 from ..core.node.settings import Settings
+from ..host.machine import measure
 from ..runtime.protocol import ContainerRuntime
 from ..volumes.csi.mounter import in_use
 from ..volumes.local import root_of
 from .evictions import Evictions
 from .host_ports import HostPorts
-from .machine import measure
 
 LEASE_NAMESPACE = "kube-node-lease"
 LEASE_BEATS = 4

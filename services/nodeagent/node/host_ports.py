@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.rules import host_ports
 
 from ..core.node.host_ports import claims
-from .addresses import AddressPool
+from ..pods.addresses import AddressPool
 
 
 class HostPorts:

@@ -15,9 +15,9 @@ from ..config import Config
 from ..core.images.garbage import Disk, Policy, removable, surplus_bytes
 from ..core.node.settings import Settings
 from ..core.pods.observed import Image
+from ..host.disks import disk_of
 from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
-from .disks import disk_of
 
 GC_PERIOD_S: Final = 300.0
 """The interval between image garbage collections. Source: ImageGCPeriod."""

@@ -23,7 +23,7 @@ from pybernetes.rpc.csi import registration_pb2_grpc as pb_grpc
 from ..config import Config
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
-from ..inotify import DirectoryWatcher, short_path
+from ..host.inotify import DirectoryWatcher, short_path
 
 TIMEOUT_S: Final = 10.0
 RETRY_S, RETRY_MAX_S = 0.5, 60.0

@@ -23,10 +23,11 @@ from ..core.resources.psi import KINDS, stalls_of
 from ..core.resources.storage import Disk, DiskUsage, Storage
 from ..core.resources.summary import Container, Node, PodMeasurements, node_stats, pod_stats
 from ..core.resources.traffic import network_of
+from ..host import usage
+from ..host.disks import disk_of
 from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
-from ..volumes import files, usage
-from .disks import disk_of
+from ..volumes import files
 from .meter import Measurement, Meter, ObservedLookup
 
 PROC: Final = Path("/proc")

@@ -13,7 +13,6 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
-from .. import log_links
 from ..boundaries import contained, restarted
 from ..cgroups.pods import PodGroups
 from ..config import Config
@@ -35,8 +34,7 @@ from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
 from ..core.volumes.ephemeral import all_containers, target_of
 from ..devices.pods import PodDevices
-from ..node import resolv_conf
-from ..node.addresses import AddressPool
+from ..host import log_links
 from ..runtime.protocol import (
     BoundMount,
     ContainerConfig,
@@ -47,7 +45,8 @@ from ..runtime.protocol import (
 from ..uninterrupted import in_thread
 from ..volumes import files
 from ..volumes.pods import PodVolumes
-from . import env_files, hooks, mount_points, termination
+from . import env_files, hooks, mount_points, resolv_conf, termination
+from .addresses import AddressPool
 from .policy_gate import PolicyGate
 from .prober import Prober
 from .references import ReferenceReader

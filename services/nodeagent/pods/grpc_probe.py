@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import GRPCAction
 from pybernetes.component.rpc.channel import dial
 
 from ..boundaries import raise_if_exhausted
-from .connections import SocketFor, reachable
+from ..runtime.connections import SocketFor, reachable
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
 

@@ -18,7 +18,7 @@ from pybernetes.formats.urls import urlsplit
 from pybernetes.primitives.dataclass import dataclass
 
 from ..boundaries import raise_if_exhausted
-from .connections import SocketFor, open_connection
+from ..runtime.connections import SocketFor, open_connection
 
 SUCCESS: Final = range(200, 400)
 WARNING: Final = range(300, 400)

@@ -18,8 +18,8 @@ from ..core.pods.deferred import deferral, granted
 from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
 from ..core.pods.resize import requests_increase
-from ..extension import Extension
 from .actions import PodActions
+from .extension import Extension
 from .worker import PodWorker
 
 SWEEP_INTERVAL_S = 30.0

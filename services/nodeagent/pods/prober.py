@@ -14,8 +14,9 @@ from pybernetes.machinery.releases import DEFAULT, Release
 from ..boundaries import contained, raise_if_exhausted
 from ..core.pods.environment import ConfigError, probe_command
 from ..core.pods.probes import Kind, Verdict, of
+from ..runtime import connections
 from ..runtime.protocol import ContainerRuntime, StartError
-from . import connections, grpc_probe, http_probe
+from . import grpc_probe, http_probe
 from .counts import Counts, probe_labels
 
 OUTPUT_BYTES_MAX = 10 << 10

@@ -20,7 +20,7 @@ from pybernetes.rules import volumes
 from ..core.pods.environment import References
 from ..core.pods.references import referenced_names
 from ..volumes.sources import Key, Source, Sources
-from .tokens import Tokens
+from ..volumes.tokens import Tokens
 
 T = TypeVar("T", ConfigMap, Secret, PersistentVolume, PersistentVolumeClaim)
 

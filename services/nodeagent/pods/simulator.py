@@ -20,9 +20,9 @@ from ..core.simulated.behaviour import INVALID, Behaviour, Rule, behaviour_of
 from ..core.simulated.fake import Outlook, default_lasts_s, rules_of, steered
 from ..core.simulated.lifecycle import exits
 from ..core.simulated.observed import observed_of
-from ..node.addresses import AddressPool
 from ..runtime.fake import FakeRuntime, Program
 from ..runtime.protocol import ContainerRuntime
+from .addresses import AddressPool
 
 log = get_logger("simulator")
 

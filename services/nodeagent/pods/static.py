@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json
 from ..boundaries import raise_if_exhausted
 from ..config import Config
 from ..core.node.settings import Settings
-from ..inotify import DirectoryWatcher
+from ..host.inotify import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 FILE_BYTES_MAX = 10 << 20

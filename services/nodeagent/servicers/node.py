@@ -27,8 +27,8 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from ..boundaries import contained, raising
 from ..core.pods.logs import Piece, Selection
 from ..core.pods.observed import ContainerRun, Phase
-from ..extension import Extension
 from ..node.meter import MeasuredUsage, Meter
+from ..pods.extension import Extension
 from ..runtime import localhost
 from ..runtime.protocol import ContainerRuntime, LogLine
 from . import forward

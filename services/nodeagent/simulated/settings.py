@@ -8,7 +8,7 @@ from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 
 from ..core.simulated.settings import Settings, settings_of
-from ..inotify import DirectoryWatcher
+from ..host.inotify import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 log = get_logger("settings")

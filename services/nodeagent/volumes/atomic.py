@@ -12,7 +12,7 @@ from collections.abc import Iterable, Set
 from pathlib import Path
 
 from ..core.volumes.kinds import File
-from ..privileges import is_root
+from ..host.privileges import is_root
 from .ownership import set_group
 
 DIRECTORY_MODE = 0o755

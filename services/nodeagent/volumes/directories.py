@@ -19,8 +19,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from ..images import folders
-from . import usage
+from ..host import folders, usage
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.directories")
 DEPTH_MAX: Final = 256

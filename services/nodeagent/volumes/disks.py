@@ -11,7 +11,7 @@ from typing import Final
 
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Local, Remote
-from ..privileges import is_root
+from ..host.privileges import is_root
 from ..uninterrupted import finish, in_thread
 from . import ownership, remote
 

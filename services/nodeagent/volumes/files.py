@@ -16,15 +16,15 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from .. import log_links
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
-from ..privileges import is_root
+from ..host import log_links, mounting
+from ..host.privileges import is_root
 from ..runtime.protocol import BoundMount
-from . import atomic, directories, memory, mounting, ownership, paths, sub_paths
+from . import atomic, directories, memory, ownership, paths, sub_paths
 
 MOUNTS, MESSAGES = "..mounts", "termination_messages"
 """Reserved directory names, which are not valid volume names."""

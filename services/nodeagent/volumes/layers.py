@@ -4,8 +4,9 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from ..host import mounting
 from ..uninterrupted import in_own_thread
-from . import mounting, sub_paths
+from . import sub_paths
 
 
 def mount(layers: Sequence[Path], target: Path) -> Path:

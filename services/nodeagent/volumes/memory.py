@@ -9,8 +9,8 @@ import shutil
 import threading
 from pathlib import Path
 
-from ..privileges import is_root
-from . import mounting
+from ..host import mounting
+from ..host.privileges import is_root
 
 _lock = threading.Lock()
 

@@ -8,7 +8,7 @@ import os
 import stat
 from pathlib import Path
 
-from ..privileges import is_root
+from ..host.privileges import is_root
 
 READ_BITS, WRITE_BITS = 0o440, 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from .. import log_links
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Host, Local
+from ..host import log_links
 
 FILE_MODE, DIRECTORY_MODE = 0o644, 0o755
 LOGS: Final = Path("/var/log")

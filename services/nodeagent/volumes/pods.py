@@ -18,9 +18,10 @@ from ..core.volumes.contents import contents
 from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts
 from ..core.volumes.pvc import setup_error
+from ..host import mounting
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
 from ..uninterrupted import in_thread
-from . import files, layers, mounting, ownership, remote
+from . import files, layers, ownership, remote
 from .csi.driver import Driver
 from .csi.mounter import CsiMounter
 from .csi.registry import Registry

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Remote
+from ..host import mounting
 from ..uninterrupted import finish, in_thread
-from . import mounting
 
 TIMEOUT_S = 120.0
 

@@ -10,7 +10,7 @@ import stat
 from pathlib import Path
 
 from ..core.pods.environment import ConfigError
-from . import mounting
+from ..host import mounting
 
 OPEN_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 

@@ -20,7 +20,7 @@ from ..core.gateway.messages import HttpError
 from ..core.gateway.model import ExternalRef, ServicePortRef
 from ..core.outliers import Outliers
 from ..core.table import Backend, Front, Inconsistent, Route
-from ..sockets import Network
+from ..relay.sockets import Network
 from .pools import POOLS, Dialer, Pool
 
 TRIES_MAX: Final = 5

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from functools import cache, partial
 
 from ..core.table import Backend
-from ..sockets import Network, backend_socket
+from ..relay.sockets import Network, backend_socket
 from .backend_http1 import Http1Backend, IdleConnections
 from .backend_http2 import STREAMS_MAX, Http2Backend, Http2Upstream
 from .limits import GatewayLimits

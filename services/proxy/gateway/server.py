@@ -22,7 +22,7 @@ from ..core.gateway.model import Port
 from ..core.gateway.routing import Router
 from ..core.outliers import Outliers
 from ..core.table import Front
-from ..sockets import Network
+from ..relay.sockets import Network
 from . import tls
 from .client_http1 import Http1Client
 from .endpoints import Endpoints

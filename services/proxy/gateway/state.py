@@ -10,7 +10,7 @@ from pybernetes.primitives.cached import cached_property
 from ..core.gateway.endpoints import ForbiddenAddress
 from ..core.gateway.model import ExternalRef
 from ..core.gateway.routing import Router
-from ..sockets import Place
+from ..relay.sockets import Place
 from .endpoints import Endpoints
 from .limits import GatewayLimits
 from .metrics import RequestMetrics

@@ -1,6 +1,1 @@
-"""Enforces NetworkPolicies. `policies.py` imports this package when the first policy appears.
-
-informers, listeners ─▶ enforcer (core.policy) ─▶ kernel_table    nftables
-                                               ├▶ Network.allows  choice of backends
-                                               └▶ saved           the next start
-"""
+"""Enforces NetworkPolicies. `trigger.py` imports the rest when the first policy appears."""

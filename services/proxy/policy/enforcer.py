@@ -22,10 +22,10 @@ from ..config import Config, has_host_bridge
 from ..core.policy.model import Key, gateway_fronts, member, node_addresses
 from ..core.policy.state import State, Update
 from ..core.table import Front
-from ..follower import MACHINES
-from ..listeners import Listeners
-from ..nftables import Nftables
-from ..sockets import Network, is_local_address
+from ..firewall.nftables import Nftables
+from ..relay.listeners import Listeners
+from ..relay.sockets import Network, is_local_address
+from ..sync.follower import MACHINES
 from .kernel_table import KernelTable
 from .saved import SavedPolicies
 

@@ -13,7 +13,7 @@ from ..core import nft
 from ..core.policy import ruleset
 from ..core.policy.compiler import Compiler, Layout
 from ..core.policy.elements import Changes, Element
-from ..nftables import Nftables
+from ..firewall.nftables import Nftables
 
 PART_BYTES_MAX: Final = 200_000
 """The maximum batch size, which fits an unprivileged process's send buffer with default sysctls."""

@@ -15,7 +15,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.linux.files import replace_file
 
 from ..core.policy.state import State, Update
-from ..snapshot import BOOT_ID, UPDATES_BYTES_MIN
+from ..sync.snapshot import BOOT_ID, UPDATES_BYTES_MIN
 
 log = get_logger("policy")
 

@@ -30,7 +30,7 @@ from ..core.routes import addresses
 from ..core.routes.addresses import Published
 from ..core.table import LOOPBACK, Front
 from ..gateway.server import GatewayServer
-from ..sockets import Place
+from ..relay.sockets import Place
 from .lookups import Key, Lookups
 from .wiring import Proxy
 from .writer import Writer

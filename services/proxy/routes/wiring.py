@@ -14,8 +14,8 @@ from pybernetes.machinery.resource import Resource
 from ..config import Config
 from ..core.balancer import Load
 from ..core.outliers import Outliers
-from ..engine import Engine
-from ..writers import Writers
+from ..relay.engine import Engine
+from ..tasks import Writers
 
 
 class Metadata(msgspec.Struct, frozen=True):

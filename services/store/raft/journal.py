@@ -13,9 +13,9 @@ from pathlib import Path
 
 from pybernetes.component.metrics import Histogram
 
-from ..disk import Disk
-from ..limits import LOG_LIMITS, LogLimits
-from ..wal import CorruptLog, Kind, Record, Wal
+from ..storage.disk import Disk
+from ..storage.limits import LOG_LIMITS, LogLimits
+from ..storage.wal import CorruptLog, Kind, Record, Wal
 
 Entry = tuple[bytes, int, int]
 """A log entry: (command, index, term), in pysyncobj's order."""

@@ -15,13 +15,13 @@ from pybernetes.primitives.dataclass import dataclass
 from ..core.errors import DiskFull
 from ..core.snapshot import CorruptSnapshot, Head
 from ..core.state import State
-from ..disk import DiskFailed, File, writing
-from ..limits import LOG_LIMITS, LogLimits
-from ..machine import Machine
-from ..snapshots import SnapshotFile, SnapshotFiles
-from ..space import Space
+from ..storage.disk import DiskFailed, File, writing
+from ..storage.limits import LOG_LIMITS, LogLimits
+from ..storage.snapshots import SnapshotFile, SnapshotFiles
+from ..storage.space import Space
 from .engine import Engine
 from .journal import Journal
+from .machine import Machine
 from .messages import Send, SnapshotChunk, SnapshotRequest
 
 RESEND_S = 1.0

@@ -8,14 +8,14 @@ from pybernetes.component.logs import get_logger
 from pybernetes.rpc.etcd import auth_pb2, rpc_auth_pb2_grpc
 from pybernetes.rpc.etcd import rpc_auth_pb2 as pb
 
-from .. import passwords
-from ..authorized_store import Tokens
 from ..core import command as c
 from ..core.auth import ROOT
 from ..core.errors import AuthFailed, PermissionNotGiven, StoreError
 from ..core.mvcc import ALL_FROM
 from ..core.permissions import Permission
-from ..store import Store
+from ..keyspace.authorized_store import Tokens
+from ..keyspace.store import Store
+from . import passwords
 from .errors import Context, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Auth"].full_name

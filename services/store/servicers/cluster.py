@@ -10,9 +10,9 @@ from pybernetes.transport.tasks import TaskGroup
 from ..core.command import MemberAdd, MemberPromote, MemberRemove, MembershipChange, MemberUpdate
 from ..core.errors import StoreError, UnhealthyCluster
 from ..core.members import Member, check_urls
+from ..keyspace.store import Store
 from ..raft.membership import member_name
 from ..raft.peers import Peers
-from ..store import Store
 from .errors import Context, maps_errors
 
 NO_REVISION = 0

@@ -7,11 +7,11 @@ from pybernetes.rpc.etcd import election_pb2 as pb
 from pybernetes.rpc.etcd import election_pb2_grpc, kv_pb2
 from pybernetes.rpc.etcd.rpc_pb2 import ResponseHeader
 
-from ..candidates import Candidates, prefix, watch
 from ..core.errors import LeaseNotFound, MissingLeaderKey, NoElectionLeader, NotElected, StoreError
 from ..core.key_value import KeyValue
-from ..store import Store
-from ..watching import Hub
+from ..keyspace.candidates import Candidates, prefix, watch
+from ..keyspace.store import Store
+from ..keyspace.watching import Hub
 from .errors import Context, abort, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Election"].full_name

@@ -6,9 +6,9 @@ from typing import Any
 
 from pybernetes.transport.light import is_light
 
-from ..authorized_store import AuthInfo, AuthorizedStore, Tokens
 from ..core.errors import StoreError
-from ..store import Store
+from ..keyspace.authorized_store import AuthInfo, AuthorizedStore, Tokens
+from ..keyspace.store import Store
 from .errors import Context, abort
 
 

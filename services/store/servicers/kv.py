@@ -11,8 +11,8 @@ from ..core import command as c
 from ..core.check import check, is_write
 from ..core.errors import InvalidCompare, InvalidSortOption
 from ..core.state import DeleteResult, PutResult, TxnResult
-from ..store import Store
-from . import wire
+from ..keyspace import wire
+from ..keyspace.store import Store
 from .errors import Context, maps_errors
 
 FULL_NAME = "etcdserverpb.KV"

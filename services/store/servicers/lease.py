@@ -10,7 +10,7 @@ from pybernetes.transport.light import light
 from ..core.command import LeaseGrant, LeaseRenew, LeaseRevoke, LeaseTimeToLive
 from ..core.errors import LeaseNotFound, StoreError
 from ..core.state import LeaseResult
-from ..store import Store
+from ..keyspace.store import Store
 from .errors import Context, abort, maps_errors
 
 

@@ -3,11 +3,11 @@
 from pybernetes.rpc.etcd import lock_pb2 as pb
 from pybernetes.rpc.etcd import lock_pb2_grpc
 
-from ..candidates import Candidates
 from ..core.check import check
 from ..core.command import DeleteRange
 from ..core.errors import SessionExpired
-from ..store import Store
+from ..keyspace.candidates import Candidates
+from ..keyspace.store import Store
 from .errors import Context, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Lock"].full_name

@@ -12,15 +12,15 @@ import msgspec
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
 
-from ..backups import chunks
+from ..backup.backups import chunks
 from ..core.alarms import RaisedAlarm
 from ..core.command import Alarm, AlarmAction, AlarmType
 from ..core.errors import BadTransferee, NotLeader, StoreError
 from ..core.hashing import hash_kv
 from ..core.state import AlarmResult
+from ..keyspace.store import Store
 from ..raft.membership import member_name
 from ..raft.transfer import Transfers
-from ..store import Store
 from .errors import Context, abort, maps_errors
 
 ETCD_VERSION = "3.5.21"

@@ -8,10 +8,10 @@ import grpc
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.transport.tasks import TaskGroup
 
-from ..authorized_store import AuthorizedStore, Tokens
 from ..core.command import Range
 from ..core.errors import NoLeader, StoreError
-from ..watching import Hub, Stream
+from ..keyspace.authorized_store import AuthorizedStore, Tokens
+from ..keyspace.watching import Hub, Stream
 from .errors import CODES, Context, abort
 
 FULL_NAME = "etcdserverpb.Watch"

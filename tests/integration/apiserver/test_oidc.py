@@ -15,7 +15,7 @@ from pybernetes.component.clock import FakeClock, SystemClock
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.services.apiserver.auth.authn import Authenticators
 from pybernetes.services.apiserver.auth.external_authenticators import external_authenticators
-from pybernetes.services.apiserver.auth.options import AuthenticationOptions
+from pybernetes.services.apiserver.settings.options import AuthenticationOptions
 from tests.support.identity_provider import IdentityProvider, identity_provider
 from tests.support.waiting import eventually
 

@@ -25,7 +25,7 @@ from pybernetes.component.rpc.transports import Pair
 from pybernetes.component.tls import TlsFiles, client_ssl_context
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable
-from pybernetes.services.apiserver.webhooks.client import Webhooks
+from pybernetes.services.apiserver.backends.webhooks.client import Webhooks
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images.registry import registry_of
 from tests.support.http_server import Handler, HttpServer

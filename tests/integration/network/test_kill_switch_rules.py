@@ -5,7 +5,7 @@ from ipaddress import IPv4Network
 import pytest
 
 from pybernetes.services.proxy.core.openings import required_openings
-from pybernetes.services.proxy.host_firewall import HostFirewall
+from pybernetes.services.proxy.firewall.host_firewall import HostFirewall
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
 

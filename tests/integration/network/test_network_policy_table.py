@@ -22,7 +22,7 @@ from pybernetes.services.proxy.core import nft
 from pybernetes.services.proxy.core.policy.model import NamedPort
 from pybernetes.services.proxy.core.policy.state import Update
 from pybernetes.services.proxy.core.table import Backend, Front
-from pybernetes.services.proxy.nftables import NETLINK_NETFILTER, Nftables
+from pybernetes.services.proxy.firewall.nftables import NETLINK_NETFILTER, Nftables
 from pybernetes.services.proxy.policy.kernel_table import KernelTable
 from tests.support import network_policies as given
 from tests.support.local_cluster import run

@@ -21,7 +21,7 @@ from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest, Route
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from pybernetes.rules import host_ports
 from pybernetes.rules.host_ports import Claim
-from pybernetes.services.proxy import anyip
+from pybernetes.services.proxy.network import anyip
 from pybernetes.testing.ports import free_port
 from tests.support.objects import FakeObjects
 from tests.support.waiting import eventually

@@ -12,8 +12,8 @@ import pytest
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.services.proxy.core.zone import Zone
-from pybernetes.services.proxy.dns import DnsServer
-from pybernetes.services.proxy.forwarder import Forwarder, Resolvers
+from pybernetes.services.proxy.dns.forwarder import Forwarder, Resolvers
+from pybernetes.services.proxy.dns.server import DnsServer
 
 pytestmark = pytest.mark.quick
 
@@ -180,7 +180,7 @@ async def test_without_a_resolver_other_names_are_refused(world: World) -> None:
 async def test_upstream_timeout_returns_servfail(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pybernetes.services.proxy.forwarder.RESOLVER_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("pybernetes.services.proxy.dns.forwarder.RESOLVER_TIMEOUT_S", 0.1)
     world.upstream.is_silent = True
     assert await world.code("www.example.org") == "SERVFAIL"
 
@@ -204,7 +204,7 @@ async def test_zone_change_is_visible_to_the_next_query(world: World) -> None:
 async def test_identical_queries_are_coalesced_up_to_a_limit(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pybernetes.services.proxy.forwarder.FORWARDS_MAX", 3)
+    monkeypatch.setattr("pybernetes.services.proxy.dns.forwarder.FORWARDS_MAX", 3)
     responses: asyncio.Queue[bytes] = asyncio.Queue()
     body = bytes(dnslib.DNSRecord.question("www.example.org").pack())[2:]
     for ident in range(4):

@@ -18,9 +18,9 @@ import pytest
 from pybernetes.services.proxy.core.balancer import Balancer, Load
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Backend, Front, Route
-from pybernetes.services.proxy.engine import Engine
-from pybernetes.services.proxy.listeners import Listeners
-from pybernetes.services.proxy.sockets import listening_socket
+from pybernetes.services.proxy.relay.engine import Engine
+from pybernetes.services.proxy.relay.listeners import Listeners
+from pybernetes.services.proxy.relay.sockets import listening_socket
 from tests.support.waiting import eventually
 
 SOCKET_TIMEOUT_S = 8.0

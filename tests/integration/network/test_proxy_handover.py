@@ -7,8 +7,8 @@ from contextlib import ExitStack
 import pytest
 
 from pybernetes.linux.files import socket_address
-from pybernetes.services.proxy import handover
-from pybernetes.services.proxy.sockets import Network, Place
+from pybernetes.services.proxy.relay import handover
+from pybernetes.services.proxy.relay.sockets import Network, Place
 
 pytestmark = pytest.mark.quick
 

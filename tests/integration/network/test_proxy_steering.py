@@ -6,8 +6,8 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from pybernetes.services.proxy import anyip
-from pybernetes.services.proxy.steering import Steering, attached
+from pybernetes.services.proxy.network import anyip
+from pybernetes.services.proxy.relay.steering import Steering, attached
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
 

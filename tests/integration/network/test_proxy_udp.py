@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from pybernetes.services.proxy import datagrams
 from pybernetes.services.proxy.core.balancer import Balancer, Load
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import UDP, Backend, Front, Route
-from pybernetes.services.proxy.datagrams import Datagrams
-from pybernetes.services.proxy.sockets import datagram_socket
+from pybernetes.services.proxy.relay import datagrams
+from pybernetes.services.proxy.relay.datagrams import Datagrams
+from pybernetes.services.proxy.relay.sockets import datagram_socket
 
 pytestmark = pytest.mark.quick
 

@@ -21,7 +21,7 @@ from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.operations import faults, status
 from pybernetes.pytest import Clusters, CommandError, Pyb
-from pybernetes.services.proxy.firewall import is_bridge_filtered
+from pybernetes.services.proxy.firewall.pod_network import is_bridge_filtered
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.routes import ingress
 from tests.support.waiting import until

@@ -15,7 +15,7 @@ from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.core.devices.cdi import Edits
 from pybernetes.services.nodeagent.devices.plugin_socket import PluginSocket
-from pybernetes.services.nodeagent.inotify import short_path
+from pybernetes.services.nodeagent.host.inotify import short_path
 from pybernetes.services.nodeagent.runtime.protocol import Rejected, StartError
 from pybernetes.testing.ports import free_network
 from tests.support import builders, pod_bench

@@ -13,6 +13,7 @@ from pybernetes.services.nodeagent.core.images.garbage import Policy, removable
 from pybernetes.services.nodeagent.core.images.pull_credentials import Login
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.pods.security import Security
+from pybernetes.services.nodeagent.host import mounting
 from pybernetes.services.nodeagent.runtime.docker.engine import connect
 from pybernetes.services.nodeagent.runtime.docker.images import DockerImages
 from pybernetes.services.nodeagent.runtime.protocol import (
@@ -20,7 +21,7 @@ from pybernetes.services.nodeagent.runtime.protocol import (
     ContainerConfig,
     StartError,
 )
-from pybernetes.services.nodeagent.volumes import layers, mounting
+from pybernetes.services.nodeagent.volumes import layers
 from tests.support.image_layers import Entry, busybox, image, layer
 from tests.support.image_registry import ImageRegistry
 from tests.support.local_containerd import PAUSE

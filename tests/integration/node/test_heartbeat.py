@@ -20,12 +20,12 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Settings
-from pybernetes.services.nodeagent.node.addresses import AddressPool
 from pybernetes.services.nodeagent.node.evictions import Evictions
 from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE, Heartbeat
 from pybernetes.services.nodeagent.node.host_ports import HostPorts
 from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
 from pybernetes.services.nodeagent.node.statistics import Statistics
+from pybernetes.services.nodeagent.pods.addresses import AddressPool
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from tests.support.objects import FakeObjects
 

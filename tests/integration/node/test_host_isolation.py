@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.nodeagent.node import private_dirs
+from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from tests.support.runtime_bench import running
 

@@ -19,8 +19,8 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.services import nodeagent
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.plan import StartContainer, StopContainer
+from pybernetes.services.nodeagent.node.runtimes import choose, cleanup
 from pybernetes.services.nodeagent.pods.actions import PodActions
-from pybernetes.services.nodeagent.runtime.choose import choose, cleanup
 from pybernetes.testing.ports import free_network
 from tests.support import one_node
 from tests.support.interruptions import cancelled_at, changes_of, killed_at

@@ -18,7 +18,7 @@ from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.credentials import with_cluster_settings
-from pybernetes.services.nodeagent.runtime.choose import cleanup
+from pybernetes.services.nodeagent.node.runtimes import cleanup
 from pybernetes.testing.ports import free_port
 from tests.support.waiting import eventually
 

@@ -12,8 +12,8 @@ from pybernetes.services.nodeagent.cgroups.pods import PodGroups, open_groups
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Limits, Phase
+from pybernetes.services.nodeagent.node import runtimes
 from pybernetes.services.nodeagent.node.statistics import Statistics
-from pybernetes.services.nodeagent.runtime import choose
 from pybernetes.services.nodeagent.runtime.protocol import (
     ContainerConfig,
     ContainerRuntime,
@@ -85,7 +85,7 @@ async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
     groups, clock = open_groups(node, Settings()), SystemClock()
     if groups.disabled_reason:
         pytest.skip(groups.disabled_reason)
-    runtime = await choose.choose(node, clock, groups=groups)
+    runtime = await runtimes.choose(node, clock, groups=groups)
     test_bench = Bench(runtime, groups)
     await runtime.start(lambda _uid: test_bench.changed.set())
     events_task = asyncio.create_task(runtime.run_events())
@@ -97,7 +97,7 @@ async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
     finally:
         events_task.cancel()
         await runtime.close()
-        await choose.cleanup(node, clock)
+        await runtimes.cleanup(node, clock)
 
 
 async def test_container_over_its_memory_limit_is_oom_killed(

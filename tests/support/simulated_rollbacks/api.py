@@ -12,8 +12,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core import strategies
+from pybernetes.services.apiserver.core.served_resources import ServedResources
 from pybernetes.services.apiserver.core.writing.client_side import LAST_APPLIED
-from pybernetes.services.apiserver.served_resources import ServedResources
 from pybernetes.services.apiserver.wire.decode import FieldValidation, normalised
 from pybernetes.services.apiserver.writing.patches import Patch, PatchRequest, PatchType
 from pybernetes.services.apiserver.writing.preparing import Options, Preparer

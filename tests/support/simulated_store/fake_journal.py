@@ -3,8 +3,8 @@
 from bisect import bisect_left
 from collections.abc import Callable
 
-from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.journal import Entry
+from pybernetes.services.store.storage.limits import LOG_LIMITS
 
 
 class FakeJournal:

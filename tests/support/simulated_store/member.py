@@ -9,11 +9,11 @@ from typing import Protocol
 
 from pybernetes.services.store.config import Config
 from pybernetes.services.store.core.state import State
-from pybernetes.services.store.limits import LogLimits
+from pybernetes.services.store.member.replica import Replica, open_replica
 from pybernetes.services.store.raft.journal import Entry, Journal
 from pybernetes.services.store.raft.messages import Message
 from pybernetes.services.store.raft.peers import Peers
-from pybernetes.services.store.replica import Replica, open_replica
+from pybernetes.services.store.storage.limits import LogLimits
 from tests.support.disk import SimDisk
 from tests.support.processes import Process
 

@@ -30,7 +30,7 @@ from pybernetes.services.store.raft.messages import (
     RequestVote,
     Vote,
 )
-from pybernetes.services.store.snapshots import SnapshotFiles
+from pybernetes.services.store.storage.snapshots import SnapshotFiles
 from tests.support.disk import Medium, SimDisk
 
 from .member import DATA, LOG_LIMITS

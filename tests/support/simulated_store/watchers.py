@@ -7,7 +7,7 @@ from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.services.store.core.key_value import KeyValue
 from pybernetes.services.store.core.mvcc import ALL_FROM, covers
-from pybernetes.services.store.watching import Stream
+from pybernetes.services.store.keyspace.watching import Stream
 
 from .clients import KEYS, Traffic
 from .member import Incarnation

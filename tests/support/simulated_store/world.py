@@ -8,14 +8,14 @@ from contextvars import Context
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from pybernetes.services.store.bootstrap import CannotJoin, cluster_id, initial_members
 from pybernetes.services.store.config import Config
 from pybernetes.services.store.core.members import Members
 from pybernetes.services.store.core.state import State
-from pybernetes.services.store.directory import WrongDirectory
-from pybernetes.services.store.disk import DiskFailed
+from pybernetes.services.store.member.bootstrap import CannotJoin, cluster_id, initial_members
+from pybernetes.services.store.member.replica import RemovedFromCluster
 from pybernetes.services.store.raft.membership import member_name
-from pybernetes.services.store.replica import RemovedFromCluster
+from pybernetes.services.store.storage.directory import WrongDirectory
+from pybernetes.services.store.storage.disk import DiskFailed
 from tests.support.disk import Medium, PowerLost
 from tests.support.processes import Process
 from tests.support.tcp import Tcp, TcpLoop

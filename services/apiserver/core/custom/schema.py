@@ -15,7 +15,7 @@ from pybernetes.schema.normalise import normalise
 from pybernetes.schema.shapes import Shape
 from pybernetes.schema.types import Problem
 
-from ... import request_notes
+from .. import request_notes
 from . import coercion, faults, list_and_embedded_checks, ownership, values
 from .coercion import Coerce, Mode, Violation
 from .ownership import metadata_type

@@ -8,7 +8,7 @@ from pybernetes.component.logs import get_logger
 
 from ...core import encryption_settings
 from ...core.encryption_settings import Encrypted
-from ...settings_file import load, raise_if_invalid, state_of
+from ...settings.settings_file import load, raise_if_invalid, state_of
 from .transformer import Transformer
 
 POLL_INTERVAL_S: Final = 1.0

@@ -12,10 +12,10 @@ from shutil import rmtree
 
 from pybernetes.rpc.cri import v1_pb2 as pb
 
-from ... import log_links
 from ...core.node.settings import Settings
 from ...core.resources.storage import Storage
-from ...node.disks import files_usage
+from ...host import log_links
+from ...host.disks import files_usage
 from ..process.logs import POLL_S, LogReader
 from ..protocol import LogLine
 from .client import CALL_TIMEOUT_S, CriClient, RpcError

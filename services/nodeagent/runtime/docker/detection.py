@@ -15,7 +15,7 @@ import aiohttp
 from pybernetes.linux.pids import read_proc_file
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ...privileges import is_root
+from ...host.privileges import is_root
 from ..choice import NO_ENGINE, OR_PROCESS, RuntimeChoice
 from .engine import Docker, DockerError, UnusableEngine, address_of, connect
 

@@ -18,12 +18,12 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 
-from ... import log_links
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed, Sandbox
 from ...core.resources.storage import DiskUsage, Storage
-from ...node.disks import files_usage
+from ...host import log_links
+from ...host.disks import files_usage
 from ...uninterrupted import finish, in_thread
 from ..container_process import with_verified_pid
 from ..detect import START_TIMEOUT_S, detect_runtime

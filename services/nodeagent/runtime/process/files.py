@@ -29,8 +29,8 @@ from ...core.pods.observed import (
     Sandbox,
 )
 from ...core.resources.storage import Storage
-from ...images.folders import remove
-from ...node.disks import directory_usage, files_usage
+from ...host.disks import directory_usage, files_usage
+from ...host.folders import remove
 
 KEPT_RUNS = 2
 """The newest run and the one before, for `kubectl logs --previous`."""

@@ -21,8 +21,8 @@ from typing import Final
 
 from ...boundaries import raise_if_exhausted
 from ...config import Config
-from ...node import private_dirs
-from ...node.private_dirs import is_private
+from ...host import private_dirs
+from ...host.private_dirs import is_private
 from ..protocol import ContainerConfig
 
 TEMPORARY: Final = (Path("/tmp"), Path("/var/tmp"))

@@ -5,7 +5,7 @@ from typing import Final
 
 from pybernetes.machinery.host_restrictions import Restriction, format_waiting
 
-from ...privileges import can_switch_users, is_root
+from ...host.privileges import can_switch_users, is_root
 from ..protocol import BoundMount, ContainerConfig, StartError
 
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"

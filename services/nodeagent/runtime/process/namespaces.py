@@ -7,7 +7,7 @@ from typing import Final
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ...privileges import is_root
+from ...host.privileges import is_root
 from .shim import probe
 from .shim.system import CLONE_NEWNET
 

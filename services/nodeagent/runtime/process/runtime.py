@@ -23,15 +23,14 @@ from pybernetes.linux.rootless_network import RootlessNetwork, failure
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.transport.tasks import TaskGroup
 
-from ... import log_links
 from ...cgroups.pods import PodGroups
 from ...config import Config
 from ...core.images.sources import NEVER
 from ...core.node.settings import Settings
 from ...core.pods.observed import Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
-from ...images.folders import remove
-from ...images.local import LocalImages
+from ...host import log_links
+from ...host.folders import remove
 from ...uninterrupted import finish, in_thread
 from .. import localhost
 from ..protocol import (
@@ -48,6 +47,7 @@ from . import network, rootless
 from .attach import ProcessAttach, attach
 from .exec import ProcessExec, start_exec
 from .files import PodFiles, RunFiles
+from .images import LocalImages
 from .logs import read_log
 from .modes import refuse
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason

@@ -10,7 +10,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from ...core.pods.sysctls import namespace_of, normalize
-from ...volumes import mounting
+from ...host import mounting
 from ..protocol import SandboxConfig
 from .files import PodFiles
 from .network import in_namespaces, unshare_to

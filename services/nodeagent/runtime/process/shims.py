@@ -15,7 +15,7 @@ from pathlib import Path
 from pybernetes.linux.pids import gone, start_time
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ...privileges import is_root
+from ...host.privileges import is_root
 from ...uninterrupted import in_thread
 from . import namespaces
 from .files import PodFiles, RunFiles

@@ -9,10 +9,10 @@ from pybernetes.machinery.host_restrictions import Restriction
 from ...config import Config
 from ...core.images.configuration import STANDARD_PATH
 from ...core.node.settings import Settings
-from ...images.local import ImageRoot
 from ..protocol import ContainerConfig, StartError
 from .confinement import confinement
 from .host_view import host_view
+from .images import ImageRoot
 from .modes import is_dispensable, rootless_mode
 
 SHM: Final = "/dev/shm"

@@ -33,10 +33,11 @@ from ...core.pods.identity import fs_group, fs_group_policy
 from ...core.volumes import csi, kubelet_dir
 from ...core.volumes.kinds import Csi
 from ...core.volumes.written import TOKEN_LIFETIME_S
-from ...pods.tokens import request
+from ...host import mounting
 from ...runtime.protocol import Rejected
 from ...uninterrupted import in_thread
-from .. import files, mounting, ownership
+from .. import files, ownership
+from ..tokens import request
 from .capability import Feature, capability
 from .driver import Driver
 from .registry import Registry

@@ -2,7 +2,7 @@ import pytest
 
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.services.apiserver.config import Config
-from pybernetes.services.apiserver.workers import count
+from pybernetes.services.apiserver.settings import worker_count
 
 
 def read(flags: str = "", **environ: str) -> Config:
@@ -88,4 +88,4 @@ def test_several_workers_need_tls_and_one_signing_key() -> None:
 def test_the_automatic_number_of_workers_is_half_of_the_usable_cpus(
     cpus: int, cpu_max: str, workers: int
 ) -> None:
-    assert count.for_cpus(cpus, cpu_max) == workers
+    assert worker_count.for_cpus(cpus, cpu_max) == workers

@@ -23,7 +23,7 @@ from pybernetes.services.apiserver.auth.authz import Authorizers, Permissions
 from pybernetes.services.apiserver.core.auth import grants
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict
 from pybernetes.services.apiserver.core.resource import Requester
-from pybernetes.services.apiserver.served_resources import ServedResources
+from pybernetes.services.apiserver.core.served_resources import ServedResources
 from tests.support.admission import admission_attributes
 from tests.support.certificate_requests import request_tree
 

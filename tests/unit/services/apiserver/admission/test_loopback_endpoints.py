@@ -3,9 +3,9 @@ import pytest
 from pybernetes.api.core_v1 import Endpoints
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.machinery.errors import ApiError
-from pybernetes.services.apiserver.admission.chain import Attributes
 from pybernetes.services.apiserver.admission.loopback_endpoints import LoopbackEndpoints
 from pybernetes.services.apiserver.auth.authn import User
+from pybernetes.services.apiserver.writing.admission_chain import Attributes
 
 CONTROLLER = "system:serviceaccount:kube-system:{}-controller".format
 SHAPES = {

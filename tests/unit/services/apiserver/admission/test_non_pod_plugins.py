@@ -8,8 +8,7 @@ import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
-from pybernetes.services.apiserver import request_notes
-from pybernetes.services.apiserver.admission import selection
+from pybernetes.services.apiserver import admission
 from pybernetes.services.apiserver.admission.device_admins import DeviceAdmins
 from pybernetes.services.apiserver.admission.event_rate_limit import EventRateLimit
 from pybernetes.services.apiserver.admission.namespace_presence import (
@@ -20,9 +19,11 @@ from pybernetes.services.apiserver.admission.networking import (
     DefaultIngressClass,
     DenyServiceExternalIPs,
 )
-from pybernetes.services.apiserver.admission.selection import enabled_plugins
 from pybernetes.services.apiserver.admission.settings import read_configurations
+from pybernetes.services.apiserver.core import request_notes
 from pybernetes.services.apiserver.core.admission.event_limits import Limit
+from pybernetes.services.apiserver.settings import admission_plugins
+from pybernetes.services.apiserver.settings.admission_plugins import enabled_plugins
 from tests.support.admission import Objects, admitted, rejection_message
 
 INGRESS = ("Ingress", "networking.k8s.io/v1")
@@ -185,7 +186,7 @@ async def test_admin_access_is_not_allocated_in_a_namespace_without_the_label() 
 
 def test_every_plugin_can_be_enabled() -> None:
     """The chain silently drops a plugin whose name is missing from the selection."""
-    sources = (path.read_text() for path in Path(selection.__file__).parent.glob("*.py"))
+    sources = (path.read_text() for path in Path(admission.__file__).parent.glob("*.py"))
     names = {name for text in sources for name in re.findall(r'^    name = "(\w+)"', text, re.M)}
     assert "DeviceAdminAccess" in names
-    assert names <= enabled_plugins(sorted(selection.OFF), ())
+    assert names <= enabled_plugins(sorted(admission_plugins.OFF), ())

@@ -6,8 +6,8 @@ import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
-from pybernetes.services.apiserver import request_notes
 from pybernetes.services.apiserver.admission.pod_security import PodSecurity
+from pybernetes.services.apiserver.core import request_notes
 from tests.support.admission import Objects, admission_attributes, rejection_message
 
 PREFIX = "pod-security.kubernetes.io/"

@@ -7,15 +7,15 @@ import pytest
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver import request_notes
-from pybernetes.services.apiserver.admission.chain import Chain
 from pybernetes.services.apiserver.admission.policies import (
     MutatingAdmissionPolicy,
     ValidatingAdmissionPolicy,
 )
 from pybernetes.services.apiserver.admission.policy_settings import PolicySettings
 from pybernetes.services.apiserver.auth.authz import Authorizers
-from pybernetes.services.apiserver.served_resources import ServedResources
+from pybernetes.services.apiserver.core import request_notes
+from pybernetes.services.apiserver.core.served_resources import ServedResources
+from pybernetes.services.apiserver.writing.admission_chain import Chain
 from tests.support.admission import Objects, admission_attributes
 
 GROUP = "admissionregistration.k8s.io/v1"

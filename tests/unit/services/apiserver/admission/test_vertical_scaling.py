@@ -6,7 +6,6 @@ import orjson
 import pytest
 
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.services.apiserver.admission.chain import Attributes
 from pybernetes.services.apiserver.admission.vertical_scaling import (
     AUTOSCALERS,
     RANGES,
@@ -15,6 +14,7 @@ from pybernetes.services.apiserver.admission.vertical_scaling import (
 from pybernetes.services.apiserver.core.watching.entry import Entry
 from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache
 from pybernetes.services.apiserver.storage import paths
+from pybernetes.services.apiserver.writing.admission_chain import Attributes
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 SETS = Resource("apps", "v1", "ReplicaSet", "replicasets", namespaced=True)

@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.machinery.errors import Timeout, Unavailable
 from pybernetes.services.apiserver.http.health import Health
-from pybernetes.services.apiserver.http.messages import Request, Response
+from pybernetes.services.apiserver.wire.messages import Request, Response
 from pybernetes.transport.http.query import Query
 
 

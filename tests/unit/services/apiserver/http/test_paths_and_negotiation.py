@@ -7,8 +7,9 @@ from pybernetes.services.apiserver.auth import authz
 from pybernetes.services.apiserver.auth.authn import AUTHENTICATED, User
 from pybernetes.services.apiserver.core.auth.grants import Access
 from pybernetes.services.apiserver.http.encodings import accepts_gzip
-from pybernetes.services.apiserver.http.messages import warning_headers
-from pybernetes.services.apiserver.http.negotiate import (
+from pybernetes.services.apiserver.http.paths import ResourcePath, parse, verb_of
+from pybernetes.services.apiserver.wire.messages import warning_headers
+from pybernetes.services.apiserver.wire.negotiate import (
     AGGREGATED,
     PARTIAL,
     TABLE,
@@ -17,7 +18,6 @@ from pybernetes.services.apiserver.http.negotiate import (
     error_form,
     form,
 )
-from pybernetes.services.apiserver.http.paths import ResourcePath, parse, verb_of
 from pybernetes.transport.http.query import Query
 
 BOB = User("bob", ("dev", AUTHENTICATED))

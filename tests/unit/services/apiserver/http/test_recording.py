@@ -11,11 +11,11 @@ from pybernetes.component.metrics import Metrics, labelled
 from pybernetes.schema import scheme
 from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.core.auth.accesses import access_to
-from pybernetes.services.apiserver.flow_control.admission import FlowControl
-from pybernetes.services.apiserver.http.messages import Response, Stream
+from pybernetes.services.apiserver.core.served_resources import ServedResources
+from pybernetes.services.apiserver.filters.flow_control import FlowControl
 from pybernetes.services.apiserver.http.recording import LABELS, CallRecording, Recorder
-from pybernetes.services.apiserver.served_resources import ServedResources
 from pybernetes.services.apiserver.storage.etcd_timings import Timings, operation_of
+from pybernetes.services.apiserver.wire.messages import Response, Stream
 from pybernetes.transport.http.request import Headers
 
 SERVED = ServedResources(scheme.load())

@@ -14,17 +14,17 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.services.apiserver.core.watching.entry import Entry
 from pybernetes.services.apiserver.core.watching.segments import cut
 from pybernetes.services.apiserver.core.watching.watch_cache import Delivery
-from pybernetes.services.apiserver.http.body import ListBody
-from pybernetes.services.apiserver.http.negotiate import (
+from pybernetes.services.apiserver.http.render import Renderer, error_response
+from pybernetes.services.apiserver.reading.reader import Listed
+from pybernetes.services.apiserver.reading.watching import Bookmark
+from pybernetes.services.apiserver.wire.body import ListBody
+from pybernetes.services.apiserver.wire.negotiate import (
     PARTIAL,
     PARTIAL_LIST,
     PROTOBUF_TYPE,
     TABLE,
     Form,
 )
-from pybernetes.services.apiserver.http.render import Renderer, error_response
-from pybernetes.services.apiserver.reading.reader import Listed
-from pybernetes.services.apiserver.reading.watching import Bookmark
 from tests.support import kube_messages
 
 NOW = datetime(2026, 1, 31, tzinfo=UTC)

@@ -3,8 +3,8 @@
 import pytest
 
 from pybernetes.machinery.errors import Internal
-from pybernetes.services.apiserver.http.messages import Stream
 from pybernetes.services.apiserver.http.server import _send_stream
+from pybernetes.services.apiserver.wire.messages import Stream
 from pybernetes.transport.http.request import HttpError
 
 

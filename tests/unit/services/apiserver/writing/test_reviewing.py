@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver.admission.chain import Attributes, Chain
+from pybernetes.services.apiserver.writing.admission_chain import Attributes, Chain
 from pybernetes.services.apiserver.writing.reviewing import Review
 
 LEASES = Resource("coordination.k8s.io", "v1", "Lease", "leases", namespaced=True)

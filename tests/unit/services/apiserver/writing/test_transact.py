@@ -19,6 +19,7 @@ from pybernetes.services.apiserver.core.watching.selection import Selection
 from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache
 from pybernetes.services.apiserver.storage import paths
 from pybernetes.services.apiserver.storage.allocation import IP_ADDRESSES, Allocation, address_key
+from pybernetes.services.apiserver.storage.coordination import Worker
 from pybernetes.services.apiserver.storage.etcd import (
     Committed,
     KeyValue,
@@ -27,7 +28,6 @@ from pybernetes.services.apiserver.storage.etcd import (
     Transaction,
 )
 from pybernetes.services.apiserver.storage.expiry import Leases
-from pybernetes.services.apiserver.workers.coordination import Worker
 from pybernetes.services.apiserver.writing.namespaces import NAMESPACES
 from pybernetes.services.apiserver.writing.transact import (
     Decision,

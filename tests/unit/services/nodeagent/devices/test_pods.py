@@ -23,7 +23,7 @@ from pybernetes.services.nodeagent.core.pods.environment import ConfigError
 from pybernetes.services.nodeagent.devices.drivers import TYPE, Drivers
 from pybernetes.services.nodeagent.devices.pods import PodDevices
 from pybernetes.services.nodeagent.devices.slices import PublishedSlices
-from pybernetes.services.nodeagent.inotify import short_path
+from pybernetes.services.nodeagent.host.inotify import short_path
 from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir
 from pybernetes.testing import dra_driver
 from pybernetes.testing.dra_driver import NameDriver

@@ -10,8 +10,8 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase
+from pybernetes.services.nodeagent.node.runtimes import choose
 from pybernetes.services.nodeagent.pods.probes import PodProbes
-from pybernetes.services.nodeagent.runtime.choose import choose
 from pybernetes.services.nodeagent.runtime.container_process import with_verified_pid
 from tests.support import one_node
 from tests.support.builders import pod_tree

@@ -13,11 +13,11 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
-from pybernetes.services.nodeagent import inotify
 from pybernetes.services.nodeagent.core.node.settings import Settings
+from pybernetes.services.nodeagent.host import inotify
+from pybernetes.services.nodeagent.node.runtimes import choose
 from pybernetes.services.nodeagent.pods.manager import PodManager
 from pybernetes.services.nodeagent.pods.static import follow_static
-from pybernetes.services.nodeagent.runtime.choose import choose
 from tests.support import one_node
 from tests.support.objects import FakeObjects
 from tests.support.pod_bench import container

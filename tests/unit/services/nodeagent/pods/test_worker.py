@@ -16,8 +16,8 @@ from pybernetes.services.nodeagent.cgroups.hierarchy import V2, Mount
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
 from pybernetes.services.nodeagent.core.pods.observed import Observed, Sandbox
 from pybernetes.services.nodeagent.core.resources.groups import pod_path
+from pybernetes.services.nodeagent.node.runtimes import choose
 from pybernetes.services.nodeagent.pods.worker import PodWorker
-from pybernetes.services.nodeagent.runtime.choose import choose
 from tests.support import one_node
 from tests.support.builders import pod_tree
 from tests.support.objects import FakeObjects

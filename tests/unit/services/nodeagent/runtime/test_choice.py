@@ -7,13 +7,13 @@ from contextlib import asynccontextmanager
 import pytest
 from aiohttp import web
 
+from pybernetes.services.nodeagent.node.runtimes import CHOICE, auto_choice
 from pybernetes.services.nodeagent.runtime.choice import (
     RECORD,
     RuntimeChoice,
     record_runtime,
     recorded_runtime,
 )
-from pybernetes.services.nodeagent.runtime.choose import CHOICE, auto_choice
 from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
 DOCKER = RuntimeChoice("docker", "Docker runs", engine_answered=True)

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.volumes import directories, mounting
+from pybernetes.services.nodeagent.host import mounting
+from pybernetes.services.nodeagent.volumes import directories
 
 MIB = 1 << 20
 

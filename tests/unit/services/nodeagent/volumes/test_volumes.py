@@ -27,15 +27,9 @@ from pybernetes.services.nodeagent.core.volumes.kinds import (
 )
 from pybernetes.services.nodeagent.core.volumes.limits import excess
 from pybernetes.services.nodeagent.core.volumes.mounts import Mount, mounts
+from pybernetes.services.nodeagent.host import mounting, usage
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
-from pybernetes.services.nodeagent.volumes import (
-    atomic,
-    files,
-    layers,
-    mounting,
-    remote,
-    usage,
-)
+from pybernetes.services.nodeagent.volumes import atomic, files, layers, remote
 from tests.support import builders
 
 needs_root = pytest.mark.needs("root")

@@ -21,10 +21,10 @@ from pysyncobj import SyncObj, SyncObjConf, syncobj
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
-from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.journal import Entry
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, caller
 from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck, RequestVote, Vote
+from pybernetes.services.store.storage.limits import LOG_LIMITS
 from tests.support.paths import ROOT
 from tests.support.simulated_store.engines import World
 from tests.support.simulated_store.one_engine import EngineHarness, follower

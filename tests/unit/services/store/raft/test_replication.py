@@ -2,9 +2,9 @@
 
 import pytest
 
-from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, HEARTBEAT_S
 from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck
+from pybernetes.services.store.storage.limits import LOG_LIMITS
 from tests.support.simulated_store.one_engine import EngineHarness, follower
 
 

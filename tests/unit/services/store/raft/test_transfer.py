@@ -11,12 +11,12 @@ import pytest
 
 from pybernetes.services.store.core.command import Put
 from pybernetes.services.store.core.state import State
-from pybernetes.services.store.disk import DiskFailed
-from pybernetes.services.store.limits import LogLimits
-from pybernetes.services.store.machine import Machine
+from pybernetes.services.store.raft.machine import Machine
 from pybernetes.services.store.raft.messages import Message, SnapshotChunk, SnapshotRequest
 from pybernetes.services.store.raft.transfer import RESEND_S, Transfers
-from pybernetes.services.store.snapshots import SnapshotFiles
+from pybernetes.services.store.storage.disk import DiskFailed
+from pybernetes.services.store.storage.limits import LogLimits
+from pybernetes.services.store.storage.snapshots import SnapshotFiles
 from tests.support.disk import DELAY_MAX_S, Medium
 from tests.support.loop import simulate
 

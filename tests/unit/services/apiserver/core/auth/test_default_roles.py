@@ -4,11 +4,11 @@ from collections import Counter
 from typing import Any
 
 from pybernetes.schema import scheme as schemes
-from pybernetes.services.apiserver.bootstrap import complete_object
+from pybernetes.services.apiserver.controllers.bootstrap import complete_object
 from pybernetes.services.apiserver.core import strategies, trees
 from pybernetes.services.apiserver.core.auth import default_roles
 from pybernetes.services.apiserver.core.auth.default_roles import GROUP, reconciled
-from pybernetes.services.apiserver.served_resources import ServedResources
+from pybernetes.services.apiserver.core.served_resources import ServedResources
 
 WANTED = {
     (each.plural, trees.namespace_of(each.tree), trees.name_of(each.tree)): each.tree

@@ -22,7 +22,7 @@ from pybernetes.schema.entries import UPDATE, Manager
 from pybernetes.services.apiserver.core.resource import Context
 from pybernetes.services.apiserver.core.resources.rollbacks import validate_settings, warnings
 from pybernetes.services.apiserver.core.resources.statefulsets import StatefulSets
-from pybernetes.services.apiserver.served_resources import ServedResources
+from pybernetes.services.apiserver.core.served_resources import ServedResources
 
 RESTORED = State(good="a", last=Rollback("b", Failure("OOMKilled", ""), generation=2), rollbacks=1)
 

@@ -16,7 +16,6 @@ from pybernetes.services.nodeagent.core.http.cadvisor import (
     disk_metrics,
     groups_of,
 )
-from pybernetes.services.nodeagent.core.http.configuration import configuration
 from pybernetes.services.nodeagent.core.http.families import Family, text_of
 from pybernetes.services.nodeagent.core.http.resource_metrics import resource_metrics
 from pybernetes.services.nodeagent.core.http.summary import cpu_and_memory
@@ -34,6 +33,7 @@ from pybernetes.services.nodeagent.core.resources.summary import (
     pod_stats,
 )
 from pybernetes.services.nodeagent.core.resources.traffic import Traffic, network_of, traffic_of
+from pybernetes.services.nodeagent.http.configuration import configuration
 from pybernetes.services.nodeagent.node.settings import overlaid
 from tests.support.builders import pod_tree
 

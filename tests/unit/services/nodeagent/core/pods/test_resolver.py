@@ -13,7 +13,7 @@ from pybernetes.services.nodeagent.core.pods.resolver import (
     parse,
     resolver_of,
 )
-from pybernetes.services.nodeagent.node import resolv_conf
+from pybernetes.services.nodeagent.pods import resolv_conf
 
 NODE = Resolver(("192.0.2.1",), ("corp.example",), ("timeout:1",))
 CLUSTER_SEARCHES = ("shop.svc.cluster.local", "svc.cluster.local", "cluster.local")

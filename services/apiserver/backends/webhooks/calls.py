@@ -1,0 +1,179 @@
+"""Calls webhooks, behind a cluster Service or at a URL.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/{webhook,proxy}.
+"""
+
+import asyncio
+import base64
+import math
+import random
+import ssl
+from collections.abc import Callable
+from dataclasses import replace
+
+import orjson
+
+from pybernetes.component.clock import Clock
+from pybernetes.machinery import labels
+from pybernetes.machinery.errors import ApiError, Unavailable
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.memo import BoundedCache, memoized
+from pybernetes.transport.http.reply import Disconnected
+
+from ...core import trees
+from ...core.watching.selection import Selection
+from ...core.watching.watch_cache import WatchCache
+from ...core.webhooks.client_config import HTTPS, WebhookEndpoint, endpoint_of
+from ...storage import paths
+from ..agents import Nodes
+from ..resolving import Upstream, port_named, ready_endpoints
+from . import responses
+from .connections import Call, ConnectionKey, Connections, WebhookResponse
+from .failures import reason
+from .identity import Identity
+
+SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
+SLICES = Resource("discovery.k8s.io", "v1", "EndpointSlice", "endpointslices", namespaced=True)
+SERVICE_NAME_LABEL = "kubernetes.io/service-name"
+CONTEXTS_BYTES_MAX = 8 << 20
+_CONTEXT_BYTES = 24 << 10
+_CONTEXT_BYTES_PER_CHAR = 4
+"""What OpenSSL needs for a TLS context, and for each character of its CA bundle."""
+JSON_TYPE = "application/json"
+AGENT = "kube-apiserver-admission"
+
+
+class Calls:
+    """Calls webhooks over pooled connections."""
+
+    def __init__(
+        self,
+        cache_of: Callable[[Resource], WatchCache],
+        nodes: Nodes,
+        clock: Clock,
+        rng: random.Random,
+    ) -> None:
+        self._cache_of = cache_of
+        self._rng = rng
+        self._connections = Connections(nodes, clock)
+
+    async def call(
+        self,
+        client_config: Json,
+        body: Json | bytes,
+        timeout_s: float,
+        identity: Identity | None,
+    ) -> Json:
+        """Post JSON to a webhook and return its JSON response. Raises ApiError."""
+        location = _location(client_config)
+        payload = body if isinstance(body, bytes) else orjson.dumps(body)
+        fields = [
+            ("Accept", f"{JSON_TYPE}, */*"),
+            ("Content-Type", JSON_TYPE),
+            ("Content-Length", str(len(payload))),
+        ]
+        call = Call("POST", location.target(math.ceil(timeout_s)), fields, payload)
+        response = await self._send(
+            location, client_config, call, timeout_s, identity or Identity()
+        )
+        return responses.read(response.status, response.content_type, response.body)
+
+    async def get(
+        self, client_config: Json, target: str, accept: str, timeout_s: float, identity: Identity
+    ) -> WebhookResponse:
+        """GET a path and return the response, whatever its status. Raises Unavailable."""
+        call = Call("GET", target, [("Accept", accept)])
+        return await self._send(_location(client_config), client_config, call, timeout_s, identity)
+
+    async def close(self) -> None:
+        await self._connections.close()
+
+    async def _send(
+        self,
+        location: WebhookEndpoint,
+        client_config: Json,
+        call: Call,
+        timeout_s: float,
+        identity: Identity,
+    ) -> WebhookResponse:
+        """Send a request and return the response. Raises Unavailable with the reason."""
+        fields = [
+            ("Host", location.authority),
+            ("User-Agent", AGENT),
+            *call.fields,
+            *identity.headers,
+        ]
+        address = location.authority
+        try:
+            async with asyncio.timeout(timeout_s):
+                connection_key = self._connection_key(
+                    location, client_config.get("caBundle") or "", identity
+                )
+                address = f"{connection_key.upstream.host}:{connection_key.upstream.port}"
+                return await self._connections.send(connection_key, replace(call, fields=fields))
+        except (OSError, Disconnected, ApiError) as error:
+            url = f"{location.scheme}://{location.authority}{call.target}"
+            text = f'{call.method.title()} "{url}": {reason(error, address)}'
+            raise Unavailable(text) from None
+
+    def _connection_key(
+        self, location: WebhookEndpoint, bundle: str, identity: Identity
+    ) -> ConnectionKey:
+        """Resolve a webhook's backend and TLS settings. Raises ApiError, OSError."""
+        upstream, is_external = Upstream(location.scheme, location.host, location.port), True
+        if location.service:
+            service = self._service(location)
+            if external_name := trees.text(service, "spec.externalName"):
+                upstream = Upstream(location.scheme, external_name, location.port)
+            else:
+                upstream, is_external = self._ready_endpoint(service, location), False
+        context = _context(identity, bundle) if location.scheme == HTTPS else None
+        return ConnectionKey(upstream, is_external, location.host, context)
+
+    def _service(self, location: WebhookEndpoint) -> Json:
+        key = paths.key(SERVICES, location.namespace, location.service)
+        service = self._cache_of(SERVICES).get(key)
+        if service is None:
+            raise Unavailable(f'service "{location.service}" not found')
+        return service.tree()
+
+    def _ready_endpoint(self, service: Json, location: WebhookEndpoint) -> Upstream:
+        """Return a ready endpoint of a service. Raises Unavailable."""
+        port_name = port_named(service, location.port)
+        selection = Selection(location.namespace, by_labels=_service_selector(location.service))
+        prefix = paths.collection(SLICES, location.namespace)
+        slices = (each.tree() for each in self._cache_of(SLICES).select(prefix, selection))
+        ready = ready_endpoints(slices, location.namespace, port_name, location.scheme)
+        if not ready:
+            raise Unavailable(f'no endpoints available for service "{location.service}"')
+        return self._rng.choice(ready)
+
+
+def _location(client_config: Json) -> WebhookEndpoint:
+    try:
+        return endpoint_of(client_config)
+    except ValueError as error:
+        raise Unavailable(str(error)) from None
+
+
+_contexts: BoundedCache[tuple[Identity, str], ssl.SSLContext] = BoundedCache(CONTEXTS_BYTES_MAX)
+"""Not memoized: connections are pooled by context, so a new one means new handshakes."""
+
+
+def _context(identity: Identity, bundle: str) -> ssl.SSLContext:
+    if (context := _contexts.get((identity, bundle))) is not None:
+        return context
+    # the PEM bundle may contain non-ASCII comments
+    certificates = base64.b64decode(bundle).decode("ascii", "ignore")
+    try:
+        context = identity.context(certificates)
+    except ssl.SSLError:
+        text = "unable to load root certificates: unable to parse bytes as PEM block"
+        raise Unavailable(text) from None
+    size = _CONTEXT_BYTES + _CONTEXT_BYTES_PER_CHAR * len(bundle)
+    return _contexts.put((identity, bundle), context, size)
+
+
+@memoized
+def _service_selector(name: str) -> labels.Selector:
+    return labels.parse(f"{SERVICE_NAME_LABEL}={name}")

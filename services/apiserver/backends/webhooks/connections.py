@@ -1,0 +1,151 @@
+"""A pool of keep-alive connections to webhooks."""
+
+import ssl
+from collections import OrderedDict
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+
+from pybernetes.component.clock import Clock
+from pybernetes.machinery.errors import Unavailable
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.transport.http.reply import Disconnected
+
+from ..agents import Nodes
+from ..direct import Connection
+from ..resolving import Upstream, connected
+from ..tls_pipe import TlsPipe
+from ..upstream import Exchange
+from .tunnels import external
+
+RESPONSE_BYTES_MAX = 64 << 20
+"""Maximum response size, enough for a list of converted objects."""
+
+IDLE_MAX = 100
+IDLE_S = 90.0
+"""Idle timeout, as in Go's client; enforced when another connection is released."""
+
+
+@dataclass(frozen=True, slots=True)
+class ConnectionKey:
+    """The destination of a connection, and its key in the pool."""
+
+    upstream: Upstream
+    is_external: bool
+    """The host is outside the cluster and may be a DNS name."""
+    server_name: str
+    context: ssl.SSLContext | None
+    """The TLS context; None for plain HTTP."""
+
+
+@dataclass(frozen=True, slots=True)
+class WebhookResponse:
+    """An HTTP response."""
+
+    status: int
+    content_type: str
+    body: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """An HTTP request."""
+
+    method: str
+    target: str
+    fields: Sequence[tuple[str, str]]
+    body: bytes = b""
+
+
+class PooledConnection:
+    """One pooled connection."""
+
+    def __init__(self, destination: ConnectionKey, pipe: Connection, stack: AsyncExitStack) -> None:
+        self.destination = destination
+        self.is_used = False
+        self.idle_since_s = 0.0
+        self.is_reusable = False
+        """The connection can be reused."""
+        self.has_response = False
+        self._pipe = pipe
+        self._stack = stack
+
+    async def send(self, call: Call) -> WebhookResponse:
+        """Send a request and return the response. Raises Unavailable, Disconnected."""
+        self.is_reusable = self.has_response = False
+        exchange = Exchange(self._pipe, call.method)
+        try:
+            await exchange.send_request(call.target, call.fields, call.body)
+            head = await exchange.head()
+            chunks, size = [], 0
+            async for chunk in exchange.body(head):
+                chunks.append(chunk)
+                size += len(chunk)
+                if size > RESPONSE_BYTES_MAX:
+                    raise Unavailable(f"the response has more than {RESPONSE_BYTES_MAX} bytes")
+        finally:
+            self.has_response = exchange.has_response
+        self.is_reusable = exchange.is_reusable
+        content_types = [value for name, value in head.fields if name.lower() == "content-type"]
+        return WebhookResponse(head.status, "".join(content_types[:1]), b"".join(chunks))
+
+    async def close(self) -> None:
+        await self._stack.aclose()
+
+
+class Connections:
+    """The pool of idle connections, least recently used first."""
+
+    def __init__(self, nodes: Nodes, clock: Clock) -> None:
+        self._nodes = nodes
+        self._clock = clock
+        self._idle: OrderedDict[int, PooledConnection] = OrderedDict()
+
+    async def send(self, destination: ConnectionKey, call: Call) -> WebhookResponse:
+        """Send a request on an idle or new connection. Raises OSError, Disconnected, ApiError."""
+        while True:
+            connection = self._take(destination) or await self._connect(destination)
+            try:
+                return await connection.send(call)
+            except (Disconnected, Unavailable):
+                if connection.has_response or not connection.is_used:
+                    raise  # otherwise the connection was closed while idle: retry
+            finally:
+                await self._release(connection)
+
+    async def close(self) -> None:
+        """Close the idle connections."""
+        while self._idle:
+            await self._idle.popitem()[1].close()
+
+    def _take(self, destination: ConnectionKey) -> PooledConnection | None:
+        """Return the most recently used idle connection to a destination."""
+        for key in reversed(self._idle):
+            if self._idle[key].destination == destination:
+                return self._idle.pop(key)
+        return None
+
+    async def _connect(self, destination: ConnectionKey) -> PooledConnection:
+        upstream = destination.upstream
+        async with AsyncExitStack() as stack:
+            if destination.is_external:
+                pipe = await stack.enter_async_context(external(upstream))
+            else:
+                pipe = await stack.enter_async_context(connected(upstream, self._nodes))
+            if destination.context is not None:
+                secured = TlsPipe(pipe, destination.context, destination.server_name)
+                await secured.handshake()
+                pipe = secured
+            return PooledConnection(destination, pipe, stack.pop_all())
+
+    async def _release(self, connection: PooledConnection) -> None:
+        now_s = self._clock.monotonic_s()
+        if connection.is_reusable:
+            connection.is_used, connection.idle_since_s = True, now_s
+            self._idle[id(connection)] = connection
+        else:
+            await connection.close()
+        while self._idle:
+            oldest = next(iter(self._idle.values()))
+            if len(self._idle) <= IDLE_MAX and now_s - oldest.idle_since_s < IDLE_S:
+                break
+            await self._idle.popitem(last=False)[1].close()

@@ -1,0 +1,259 @@
+"""Checks the availability of extension API servers, and fetches their discovery.
+
+Each server is checked periodically and when its APIService, Service or endpoints change. This
+module is imported when the first one is registered.
+
+Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/controllers/status/remote.
+"""
+
+import asyncio
+from dataclasses import replace
+from typing import Final
+
+import orjson
+
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery import labels
+from pybernetes.machinery.errors import ApiError, Unavailable
+from pybernetes.machinery.resource import Json
+from pybernetes.primitives.backoff import delay_s
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.transport.tasks import TaskGroup
+
+from ...backends.webhooks.calls import JSON_TYPE, SERVICE_NAME_LABEL, SERVICES, SLICES
+from ...backends.webhooks.identity import Identity
+from ...core import trees
+from ...core.aggregation import conditions, descriptions
+from ...core.aggregation.conditions import Condition
+from ...core.aggregation.descriptions import GroupVersionDiscovery
+from ...core.watching.selection import Selection
+from ...storage import paths
+from ...writing.registry import Options
+from .local_services import API_SERVICES
+from .parts import Parts
+
+REQUEST_TIMEOUT_S: Final = 5.0
+CHECK_INTERVAL_S: Final = 30.0
+"""Interval of checks when nothing has changed, since networks can fail silently."""
+SWAGGER_TTL_S: Final = 60.0
+"""How long an OpenAPI v2 document is cached."""
+DEBOUNCE_S: Final = 0.02
+"""Debounce interval for changes."""
+RETRY_INITIAL_S: Final = 0.2
+IDENTITY_HEADERS: Final = (
+    ("X-Remote-User", "system:kube-aggregator"),
+    ("X-Remote-Group", "system:masters"),
+)
+
+log = get_logger("aggregation")
+
+CheckInputs = tuple[object, ...]
+"""The inputs of an availability check, compared to detect changes."""
+
+
+@dataclass(slots=True)
+class _State:
+    """The check state of one extension API server."""
+
+    inputs: CheckInputs
+    due_s: float
+    """When the next check is due."""
+    failures: int = 0
+
+
+class ExtensionServers:
+    """Maintains the `Available` condition of APIServices, and updates discovery."""
+
+    def __init__(self, parts: Parts) -> None:
+        self._registry = parts.registry
+        self._caches = caches = parts.caches
+        self._webhooks = parts.webhooks
+        self._clock = parts.clock
+        self._rng = parts.rng
+        self._tls = parts.tls
+        self._outages = parts.outages
+        self._update_discovery = parts.documents.describe
+        parts.documents.swaggers = self.swaggers
+        resource_path = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
+        self._served = parts.resources.find(*resource_path)
+        self._states: dict[str, _State] = {}
+        self._described: dict[str, GroupVersionDiscovery] = {}
+        self._swaggers: dict[str, tuple[float, Json]] = {}
+        """Each server's /openapi/v2 with its fetch time; fetched on demand, as few clients
+        use it.
+        """
+        self._wake = asyncio.Event()
+        self._wake.set()
+        caches.of(API_SERVICES).listen(self._wake.set)
+        for each in (SERVICES, SLICES):
+            caches.of(each).listen(self._on_service_change)
+
+    async def run(self) -> None:
+        """Check the servers that are due, until cancelled."""
+        while True:
+            now_s = self._clock.monotonic_s()
+            wait_s = min(
+                (state.due_s - now_s for state in self._states.values()), default=CHECK_INTERVAL_S
+            )
+            try:
+                async with asyncio.timeout(max(wait_s, DEBOUNCE_S)):
+                    await self._wake.wait()
+            except TimeoutError:
+                pass
+            self._wake.clear()
+            await self._check_due()
+            await asyncio.sleep(DEBOUNCE_S)
+
+    async def swaggers(self) -> dict[str, Json]:
+        """Return the OpenAPI v2 document of each available server, by its root path."""
+        documents = {}
+        now_s = self._clock.monotonic_s()
+        for name, discovery in list(self._described.items()):
+            entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
+            if entry is None or not discovery.is_current:
+                continue
+            fetched_s, document = self._swaggers.get(name, (-SWAGGER_TTL_S, {}))
+            if now_s - fetched_s >= SWAGGER_TTL_S:
+                spec = trees.members(entry.tree(), "spec")
+                document = await self._get(spec, "/openapi/v2", JSON_TYPE, may_fail=True)
+                self._swaggers[name] = now_s, document
+            if document:
+                documents[discovery.root] = document
+        return documents
+
+    def _on_service_change(self) -> None:
+        """Wake the loop after a Service changed, since it may back an APIService."""
+        if self._states:
+            self._wake.set()
+
+    async def _check_due(self) -> None:
+        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
+        remote = {
+            entry.name: tree
+            for entry in entries
+            if trees.at(tree := entry.tree(), "spec.service") is not None
+        }
+        for name in [name for name in self._states if name not in remote]:
+            del self._states[name]
+            self._described.pop(name, None)
+            self._swaggers.pop(name, None)
+            self._update_discovery(name, None)
+        for series in [each for each in self._outages if each[0] not in remote]:
+            del self._outages[series]
+        now_s = self._clock.monotonic_s()
+        async with TaskGroup() as tasks:
+            for name, tree in remote.items():
+                inputs, state = self._inputs(tree), self._states.get(name)
+                if state is None or state.inputs != inputs or state.due_s <= now_s:
+                    failures = state.failures if state is not None and state.inputs == inputs else 0
+                    self._states[name] = _State(inputs, now_s + CHECK_INTERVAL_S, failures)
+                    tasks.create_task(self._check(name, tree), name=f"check-{name}")
+
+    def _service_and_slices(self, apiservice: Json) -> tuple[Json | None, list[Json]]:
+        """Return the service and its EndpointSlices."""
+        reference = trees.members(apiservice, "spec.service")
+        namespace, name = reference["namespace"], reference["name"]
+        service = self._caches.of(SERVICES).get(paths.key(SERVICES, namespace, name))
+        selection = Selection(namespace, by_labels=labels.from_map({SERVICE_NAME_LABEL: name}))
+        prefix = paths.collection(SLICES, namespace)
+        slices = self._caches.of(SLICES).select(prefix, selection)
+        return None if service is None else service.tree(), [each.tree() for each in slices]
+
+    def _inputs(self, apiservice: Json) -> CheckInputs:
+        service, slices = self._service_and_slices(apiservice)
+        versions = [trees.text(each, "metadata.resourceVersion") for each in slices]
+        resource_version = trees.text(service, "metadata.resourceVersion")
+        return (orjson.dumps(trees.members(apiservice, "spec")), resource_version, *versions)
+
+    async def _check(self, name: str, apiservice: Json) -> None:
+        """Check one server and record its availability."""
+        spec = trees.members(apiservice, "spec")
+        condition = conditions.check_service(spec["service"], *self._service_and_slices(apiservice))
+        before = self._described.get(name)
+        discovery = GroupVersionDiscovery(
+            group=spec.get("group") or "",
+            version=spec["version"],
+            group_priority=spec["groupPriorityMinimum"],
+            version_priority=spec["versionPriority"],
+        )
+        if before is not None:
+            discovery = replace(discovery, resources=before.resources, openapi=before.openapi)
+        if condition is None:
+            try:
+                discovery = await self._discover(spec, discovery)
+                condition = conditions.PASSED
+            except ApiError as error:
+                condition = conditions.discovery_failed(error.message)
+        if discovery != before:
+            self._described[name] = discovery
+            self._update_discovery(name, discovery)
+        state = self._states.get(name)
+        if state is not None and condition.status != "True":
+            state.failures += 1
+            wait_s = delay_s(
+                state.failures, initial_s=RETRY_INITIAL_S, max_s=CHECK_INTERVAL_S, rng=self._rng
+            )
+            state.due_s = self._clock.monotonic_s() + wait_s
+        await self._write(name, condition)
+
+    async def _discover(
+        self, spec: Json, discovery: GroupVersionDiscovery
+    ) -> GroupVersionDiscovery:
+        """Fetch a server's discovery information for one version. Raises ApiError."""
+        resources = descriptions.of_list(await self._get(spec, f"/{discovery.root}", JSON_TYPE))
+        document = await self._get(spec, "/apis", descriptions.ACCEPT, may_fail=True)
+        if document.get("kind") == descriptions.AGGREGATED:
+            resources = descriptions.of_version(document, discovery.group, discovery.version)
+        index = await self._get(spec, "/openapi/v3", JSON_TYPE, may_fail=True)
+        schema = descriptions.schema_of(index, discovery.root)
+        return replace(discovery, resources=resources, openapi=schema, is_current=True)
+
+    async def _get(self, spec: Json, path: str, accept: str, *, may_fail: bool = False) -> Json:
+        config = {"service": spec["service"], "caBundle": spec.get("caBundle")}
+        identity = Identity(
+            cert=None if self._tls is None else self._tls.cert,
+            key=None if self._tls is None else self._tls.key,
+            skips_verification=bool(spec.get("insecureSkipTLSVerify")),
+            headers=IDENTITY_HEADERS,
+        )
+        service = spec["service"]
+        port = service.get("port") or conditions.HTTPS_PORT
+        url = f"https://{service['name']}.{service['namespace']}.svc:{port}{path}"
+        try:
+            response = await self._webhooks.get(config, path, accept, REQUEST_TIMEOUT_S, identity)
+            if not 200 <= response.status < 300:
+                raise Unavailable(f"bad status from {url}: {response.status}")
+        except ApiError as error:
+            if may_fail:
+                return {}
+            raise Unavailable(f"failing or missing response from {url}: {error}") from None
+        try:
+            document = orjson.loads(response.body)
+        except orjson.JSONDecodeError:
+            return {}
+        return document if isinstance(document, dict) else {}
+
+    async def _write(self, name: str, condition: Condition) -> None:
+        """Write a condition to an APIService, unless it is unchanged."""
+        entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
+        if entry is None:
+            return
+        was_available = conditions.is_available(entry.tree())
+        tree = conditions.with_condition(entry.tree(), condition, self._clock.now())
+        if tree is None:
+            return
+        try:
+            await self._registry.update(
+                self._served, "", name, tree, Options(), subresource="status"
+            )
+        except ApiError as error:  # a concurrent write wakes the loop again
+            log.info("cannot update the APIService condition", name=name, why=error.message)
+        else:
+            if was_available and condition.status != "True":
+                self._outages[name, condition.reason] += 1
+            log.info(
+                "APIService availability changed",
+                name=name,
+                status=condition.status,
+                why=condition.message,
+            )

@@ -1,0 +1,210 @@
+"""Creates the objects that every cluster needs at startup, if they are missing."""
+
+import ipaddress
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+import orjson
+
+from pybernetes.component.clock import Clock
+from pybernetes.component.logs import get_logger
+from pybernetes.contracts import local_volumes
+from pybernetes.machinery.errors import AlreadyExists
+from pybernetes.machinery.resource import Json
+from pybernetes.rules import volumes
+from pybernetes.schema.scheme import ResourceType
+
+from ..auth.token_uses import TRACKING
+from ..core import trees
+from ..core.components import Endpoint
+from ..core.resources.priorityclasses import SYSTEM_PRIORITIES
+from ..core.served_resources import ServedResources
+from ..core.service_endpoints import (
+    SERVICE,
+    is_extra_slice,
+    kubernetes_endpoints,
+    kubernetes_slices,
+)
+from ..core.watching.selection import Selection
+from ..storage import paths
+from ..storage.cache import Caches
+from ..wire.decode import FieldValidation, normalised
+from ..writing.registry import Options, Registry
+from .housekeeping import skipped_on_error
+
+NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
+
+STORAGE_CLASS: Json = {
+    "metadata": {
+        "name": "standard",
+        "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
+    },
+    "provisioner": local_volumes.PROVISIONER,
+    "reclaimPolicy": "Delete",
+    "volumeBindingMode": volumes.WAIT_FOR_FIRST_CONSUMER,
+    "allowVolumeExpansion": True,
+}
+"""The default StorageClass: a directory on the node where the PVC's first pod runs."""
+
+_SLICES = ("discovery.k8s.io", "v1", "endpointslices")
+_OPTIONS = Options(validation=FieldValidation.STRICT)
+
+PRIORITY_CLASSES: Mapping[str, str] = {
+    "system-node-critical": "must not be moved from their current node",
+    "system-cluster-critical": (
+        "must run in the cluster, but can be moved to another node if necessary"
+    ),
+}
+"""The system PriorityClasses, with the end of their descriptions."""
+
+log = get_logger("bootstrap")
+
+
+def complete_object(resource_type: ResourceType, tree: Json) -> Json:
+    """Return a built-in object normalised as if a client had sent it."""
+    resource = resource_type.resource
+    typed = {"apiVersion": resource.api_version, "kind": resource.kind, **tree}
+    parsed: Json = orjson.loads(orjson.dumps(typed))
+    return normalised(parsed, resource_type.type, FieldValidation.STRICT).tree
+
+
+async def make_namespace(resources: ServedResources, registry: Registry, name: str) -> None:
+    """Create a namespace, ignoring AlreadyExists."""
+    resource_type = resources.find("", "v1", "namespaces")
+    try:
+        await registry.create(
+            resource_type,
+            "",
+            complete_object(resource_type, {"metadata": {"name": name}}),
+            _OPTIONS,
+        )
+    except AlreadyExists:
+        return
+
+
+class Bootstrap:
+    """Creates missing system objects; user changes to them are preserved.
+
+    Its registry skips admission: otherwise a webhook that denies requests or is not running yet
+    would keep the server from starting.
+    """
+
+    def __init__(
+        self,
+        resources: ServedResources,
+        registry: Registry,
+        caches: Caches,
+        clock: Clock,
+        *,
+        service_cidr: str,
+        advertise_address: str,
+        advertise_port: int,
+        has_default_class: bool,
+    ) -> None:
+        self._resources = resources
+        self._registry = registry
+        self._caches = caches
+        self._clock = clock
+        self.services = ipaddress.ip_network(service_cidr)
+        self._address = advertise_address
+        self._port = advertise_port
+        self._has_default_class = has_default_class
+
+    async def run(self) -> None:
+        """Create the missing objects and update this server's endpoint."""
+        maps = self._resources.find("", "v1", "configmaps")
+        # first start only; the class may be deleted
+        if self._has_default_class and not self._cached(maps, "kube-system", TRACKING):
+            await self._create_default_class()
+        for name in NAMESPACES:
+            await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})
+        for name, kind in PRIORITY_CLASSES.items():
+            priority_class = {"value": SYSTEM_PRIORITIES[name], "metadata": {"name": name}}
+            priority_class["description"] = f"Used for system critical pods that {kind}."
+            await self.create("scheduling.k8s.io", "v1", "priorityclasses", "", priority_class)
+        await self.create("", "v1", "services", "default", self._service())
+        since = {"metadata": {"name": TRACKING}, "data": {"since": str(self._clock.now().date())}}
+        await self.create("", "v1", "configmaps", "kube-system", since)
+        if self._address:
+            await self.put_endpoints([(self._address, self._port)])
+
+    async def put_endpoints(self, servers: Sequence[Endpoint]) -> None:
+        """Make these servers the endpoints of the `kubernetes` Service."""
+        await self.put("", "v1", "endpoints", "default", kubernetes_endpoints(servers))
+        slices = kubernetes_slices(servers)
+        for each in slices:
+            await self.put(*_SLICES, "default", each)
+        resource_type = self._resources.find(*_SLICES)
+        prefix = paths.key(resource_type.resource, "default", SERVICE)
+        slice_names = {
+            each.name
+            for each in self._caches.of(resource_type.resource).select(prefix, Selection())
+        }
+        for name in filter(is_extra_slice, sorted(slice_names - set(map(trees.name_of, slices)))):
+            with skipped_on_error(f"endpointslices/{name}"):
+                await self._registry.delete_if_exists(resource_type, "default", name, {})
+
+    async def _create_default_class(self) -> None:
+        """Create the default StorageClass, unless users already created one."""
+        classes = self._resources.find("storage.k8s.io", "v1", "storageclasses").resource
+        entries = self._caches.of(classes).select(paths.prefix(classes), Selection())
+        if not any(volumes.is_default(trees.annotations_of(entry.tree())) for entry in entries):
+            await self.create("storage.k8s.io", "v1", "storageclasses", "", STORAGE_CLASS)
+
+    def find(self, group: str, version: str, plural: str, namespace: str, name: str) -> Json | None:
+        """Return an object from the cache."""
+        return self._cached(self._resources.find(group, version, plural), namespace, name)
+
+    def _cached(self, resource_type: ResourceType, namespace: str, name: str) -> Json | None:
+        """Return an object from the cache.
+
+        Most exist already, which saves requests to the store.
+        """
+        resource = resource_type.resource
+        entry = self._caches.of(resource).get(paths.key(resource, namespace, name))
+        return None if entry is None else entry.tree()
+
+    async def create(
+        self, group: str, version: str, plural: str, namespace: str, tree: Json
+    ) -> None:
+        """Create an object unless it exists."""
+        resource_type = self._resources.find(group, version, plural)
+        if self._cached(resource_type, namespace, trees.name_of(tree)):
+            return
+        with skipped_on_error(f"{plural}/{trees.name_of(tree)}"), suppress(AlreadyExists):
+            await self._registry.create(
+                resource_type, namespace, complete_object(resource_type, tree), _OPTIONS
+            )
+            log.info("created", resource=plural, name=trees.name_of(tree))
+
+    async def put(self, group: str, version: str, plural: str, namespace: str, tree: Json) -> None:
+        """Create or update an object."""
+        resource_type, name = self._resources.find(group, version, plural), trees.name_of(tree)
+        existing, desired = (
+            self._cached(resource_type, namespace, name),
+            complete_object(resource_type, tree),
+        )
+        if existing is not None and existing == {**desired, "metadata": existing["metadata"]}:
+            return
+        with skipped_on_error(f"{plural}/{name}"):
+            try:
+                await self._registry.create(resource_type, namespace, desired, _OPTIONS)
+            except AlreadyExists:
+                await self._registry.update(
+                    resource_type, namespace, name, complete_object(resource_type, tree), _OPTIONS
+                )
+
+    def _service(self) -> Json:
+        return {
+            "metadata": {
+                "name": SERVICE,
+                "labels": {"component": "apiserver", "provider": SERVICE},
+            },
+            "spec": {
+                "type": "ClusterIP",
+                "clusterIP": str(self.services.network_address + 1),
+                "ports": [
+                    {"name": "https", "port": 443, "protocol": "TCP", "targetPort": self._port}
+                ],
+            },
+        }

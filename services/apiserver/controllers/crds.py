@@ -1,0 +1,228 @@
+"""The CRD controller: keeps the catalogue in sync with the stored CRDs, and reconciles them.
+
+It runs inside the API server, so that CRDs are served without a controller manager. Several API
+servers may run it concurrently, because they make the same decisions.
+"""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+import orjson
+
+from pybernetes.component.clock import Clock
+from pybernetes.component.logs import get_logger
+from pybernetes.component.workqueue import WorkQueue
+from pybernetes.machinery.errors import ApiError, Conflict, NotFound
+from pybernetes.machinery.resource import Json
+from pybernetes.transport.tasks import TaskGroup
+
+from ..core import trees
+from ..core.custom import crd_finalizer, naming
+from ..core.custom.definition import DEFINITIONS, FINALIZER, Definition, Names
+from ..core.custom.kind import stored_by
+from ..core.served_resources import ServedResources
+from ..core.watching.entry import Entry
+from ..core.watching.selection import Selection
+from ..core.watching.unreadable import StoredVersions
+from ..core.watching.watch_cache import WatchCache
+from ..storage import paths
+from ..storage.cache import Caches
+from ..writing.registry import Options, Registry
+
+WORKERS = 8
+"""CRDs reconciled concurrently; most of the time is spent waiting for the store."""
+
+_OPTIONS = Options(manager="kube-apiserver")
+
+log = get_logger("definitions")
+
+
+class Definitions:
+    """The CRD controller: a listener on the CRD watch cache, and a work queue."""
+
+    def __init__(
+        self, resources: ServedResources, registry: Registry, caches: Caches, clock: Clock
+    ) -> None:
+        self._resources = resources
+        self._catalogue = resources.custom
+        self._registry = registry
+        self._caches = caches
+        self._clock = clock
+        self._served = resources.find(DEFINITIONS.group, DEFINITIONS.version, DEFINITIONS.plural)
+        self._names = naming.NamesInUse()
+        self.queue: WorkQueue[str] = WorkQueue()
+        self._catalogue.listeners.append(self._on_crd_change)
+        caches.listen(DEFINITIONS, self)
+
+    def refilled(self, entries: Iterable[Entry]) -> None:
+        """Replace all CRDs after the cache was refilled."""
+        by_name = {entry.name: entry for entry in entries}
+        for name in [name for name in self._catalogue.definitions if name not in by_name]:
+            self._catalogue.remove(name)
+        for entry in by_name.values():
+            self._put(entry.name, entry.raw, entry.revision)
+
+    def changed(self, key: str, entry: Entry | None) -> None:
+        """Handle an added, updated or deleted CRD."""
+        if entry is None:
+            self._catalogue.remove(key.rpartition("/")[2])
+        else:
+            self._put(entry.name, entry.raw, entry.revision)
+
+    async def run(self) -> None:
+        """Reconcile queued CRDs until cancelled."""
+        async with TaskGroup() as tasks:
+            for number in range(WORKERS):
+                tasks.create_task(self._work(), name=f"definitions-{number}")
+
+    async def _work(self) -> None:
+        while True:
+            name = await self.queue.get()
+            try:
+                await self._reconcile(name)
+            except (Conflict, NotFound):
+                pass  # the CRD changed: the cache will queue it again
+            except ApiError as error:
+                log.warning("reconcile failed", definition=name, why=error.message)
+                self.queue.retry(name, error)
+            else:
+                self.queue.forget(name)
+            finally:
+                self.queue.done(name)
+
+    def _put(self, name: str, raw: bytes, revision: int) -> None:
+        before = self._catalogue.definitions.get(name)
+        if before is not None and before.revision == revision:
+            before.raw = raw  # share the cache's bytes to save memory
+        elif before is None or before.revision < revision:
+            self._catalogue.put(Definition(raw, revision, before))
+
+    def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
+        """Update the names in use, and queue the CRDs that the change may affect."""
+        for definition, delta in ((before, -1), (after, 1)):
+            if definition is not None:
+                self._names.change(definition.group, definition.accepted, delta)
+        if after is not None:
+            self._use_versions(after)
+            is_settled = naming.is_settled(after)
+            self._names.settle(after, is_refused=not is_settled)
+            if after.is_deleted or not is_settled:
+                self.queue.add(after.name)
+        if before is None:
+            return
+        if before.accepted.plural and (after is None or after.accepted != before.accepted):
+            for name in self._names.refused(before.group):
+                self.queue.add(name)
+        objects = self._caches.of(stored_by(before).resource)
+        is_respecified = after is None or after.changed_at != before.changed_at
+        objects.forget_encodings(of_objects=is_respecified)
+        if is_respecified:
+            objects.finish_all()
+        if after is None:
+            self._names.settle(before, is_refused=False)
+            self._caches.leave(stored_by(before).resource)
+            self._caches.forget_versions(stored_by(before).resource)
+
+    def _use_versions(self, definition: Definition) -> None:
+        if definition.accepted.plural:
+            names = [f"{definition.group}/{version.name}" for version in definition.versions]
+            stored = stored_by(definition).resource
+            if not self._resources.is_built_in(stored.group, stored.plural):
+                versions = StoredVersions(stored.kind, names)
+                self._caches.use_versions(stored, versions, definition.revision)
+
+    async def _reconcile(self, name: str) -> None:
+        definition = self._catalogue.definitions.get(name)
+        if definition is None:
+            return
+        if definition.is_deleted:
+            if FINALIZER in definition.finalizers:
+                await self._finalize(definition)
+            return
+        if naming.is_settled(definition):
+            return
+        tree = definition.tree()
+        used = self._names.of(definition.group)
+        status = naming.compute_status(tree, used, self._clock.now())
+        if status == tree.get("status"):
+            return
+        reserved = Names.of(status["acceptedNames"])
+        # reserve the CRD's names during the write
+        self._names.change(definition.group, reserved, 1)
+        try:
+            await self._write({**tree, "status": status})
+        finally:
+            self._names.change(definition.group, reserved, -1)
+
+    async def _finalize(self, definition: Definition) -> None:
+        """Delete a CRD's custom resources, then remove its finalizer."""
+        stored = stored_by(definition)
+        if self._resources.is_built_in(definition.group, definition.names.plural):
+            return await self._remove_finalizer(definition, crd_finalizer.OVERLAPS)
+        if not definition.is_true("Established"):
+            return await self._remove_finalizer(definition, crd_finalizer.NEVER_ESTABLISHED)
+        await self._caches.fresh()
+        objects = self._caches.of(stored.resource)
+        unreadable = self._caches.unreadable.of(stored.resource)
+        if not len(objects) and not unreadable:
+            return await self._remove_finalizer(definition, crd_finalizer.DONE)
+        await self._set_condition(
+            definition,
+            crd_finalizer.blocked(unreadable) if unreadable else crd_finalizer.IN_PROGRESS,
+        )
+        self._caches.listen(
+            stored.resource, _EmptyListener(objects, partial(self.queue.add, definition.name))
+        )
+        for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
+            if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:
+                await self._registry.delete_if_exists(stored, entry.namespace, entry.name, {})
+        # retried until the unreadable objects are repaired
+        self._caches.unreadable.check(stored.resource, "")
+
+    async def _set_condition(
+        self, definition: Definition, condition: crd_finalizer.ConditionText
+    ) -> None:
+        tree = definition.tree()
+        status = crd_finalizer.with_terminating(tree["status"], condition, self._clock.now())
+        if status != tree["status"]:
+            await self._write({**tree, "status": status})
+
+    async def _remove_finalizer(
+        self, definition: Definition, condition: crd_finalizer.ConditionText
+    ) -> None:
+        tree = crd_finalizer.without_finalizer(definition.tree())
+        tree["status"] = crd_finalizer.with_terminating(
+            tree["status"], condition, self._clock.now()
+        )
+        await self._update(tree)
+
+    async def _write(self, tree: Json) -> None:
+        """Write a status and apply it locally at once: the next decision may depend on it."""
+        raw = await self._update(tree)
+        revision = int(trees.text(orjson.loads(raw), "metadata.resourceVersion"))
+        if revision > self._caches.revision:
+            self._put(trees.name_of(tree), raw, revision)
+
+    async def _update(self, tree: Json) -> bytes:
+        written = await self._registry.update(
+            self._served, "", trees.name_of(tree), tree, _OPTIONS, subresource="status"
+        )
+        return written.raw
+
+
+class _EmptyListener:
+    """A cache listener that calls back when a resource has no objects left."""
+
+    def __init__(self, objects: WatchCache, when_empty: Callable[[], None]) -> None:
+        self._objects = objects
+        self._when_empty = when_empty
+
+    def refilled(self, entries: Iterable[Entry]) -> None:
+        """Call back if the refilled cache is empty."""
+        if next(iter(entries), None) is None:
+            self._when_empty()
+
+    def changed(self, key: str, entry: Entry | None) -> None:
+        """Call back when the last object is deleted."""
+        if entry is None and len(self._objects) <= 1:
+            self._when_empty()

@@ -1,0 +1,126 @@
+"""Creates and reconciles the default RBAC roles and bindings at startup.
+
+Source: Kubernetes pkg/registry/rbac/rest/storage_rbac.go.
+"""
+
+from pybernetes.component.clock import Clock
+from pybernetes.component.ids import Ids
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.schema.scheme import ResourceType
+from pybernetes.transport.tasks import TaskGroup
+
+from ..core import trees
+from ..core.auth import default_roles
+from ..core.auth.default_roles import GROUP, DefaultObject
+from ..core.served_resources import ServedResources
+from ..core.watching.entry import Entry
+from ..core.writing import meta
+from ..storage import paths
+from ..storage.cache import Caches
+from ..writing.ownership import Ownership, set_managed_fields
+from ..writing.registry import Options, Registry
+from ..writing.transact import Transactor
+from .bootstrap import complete_object
+
+BATCH_SIZE = 60
+"""Objects created per transaction; etcd allows at most 128 operations."""
+TRIES = 5
+"""Maximum attempts, because another API server may create the same objects concurrently."""
+
+log = get_logger("roles")
+
+
+class DefaultRoles:
+    """Creates and reconciles the default roles and bindings."""
+
+    def __init__(
+        self,
+        resources: ServedResources,
+        registry: Registry,
+        transactor: Transactor,
+        caches: Caches,
+        clock: Clock,
+        ids: Ids,
+    ) -> None:
+        self._resources = resources
+        self._registry = registry
+        self._transactor = transactor
+        self._caches = caches
+        self._clock = clock
+        self._ids = ids
+        self._ownership = Ownership(clock)
+        self._entries: dict[tuple[str, ...], list[Json]] = {}
+        """The managedFields of objects with the same fields."""
+        self._defaults = tuple(default_roles.default_objects())
+
+    async def create_missing(self) -> None:
+        """Create the missing objects; return once the caches contain them."""
+        for _ in range(TRIES):
+            missing = [each for each in self._defaults if self._is_missing(each)]
+            if not missing:
+                return
+            async with TaskGroup() as writing:
+                for first in range(0, len(missing), BATCH_SIZE):
+                    batch = [self._new(each) for each in missing[first : first + BATCH_SIZE]]
+                    writing.create_task(self._transactor.add(batch))
+            log.info("created", count=len(missing))
+            await self._caches.fresh()
+
+    async def reconcile(self) -> None:
+        """Restore missing rules and subjects in the existing objects."""
+        for each in self._defaults:
+            existing = self._cached(each)
+            if existing is None:
+                continue
+            reconciled = default_roles.reconciled(existing.tree(), each.tree)
+            if reconciled is None:
+                continue
+            resource_type, namespace, name = self._locate(each)
+            try:
+                if trees.text(reconciled, "metadata.uid"):
+                    await self._registry.update(
+                        resource_type, namespace, name, reconciled, Options()
+                    )
+                else:  # roleRef is immutable: recreate the binding
+                    await self._registry.delete(resource_type, namespace, name, {})
+                    await self._registry.create(
+                        resource_type,
+                        namespace,
+                        complete_object(resource_type, reconciled),
+                        Options(),
+                    )
+            except ApiError as error:
+                log.warning("cannot reconcile a default RBAC object", name=name, why=error.message)
+            else:
+                log.info("reconciled a default RBAC object", name=name)
+
+    def _new(self, default: DefaultObject) -> tuple[Resource, Json]:
+        """Return an object in its stored form; the defaults are already complete and canonical."""
+        resource_type, namespace, _ = self._locate(default)
+        resource = resource_type.resource
+        tree = {"kind": resource.kind, "apiVersion": resource.api_version, **default.tree}
+        tree["metadata"] = {**tree["metadata"]}
+        fields = (default.plural, *tree, *tree["metadata"]["labels"])
+        if fields not in self._entries:
+            self._entries[fields] = self._ownership.created(resource_type, tree, Options().manager)
+        meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)
+        set_managed_fields(tree, self._entries[fields])
+        return resource, tree
+
+    def _is_missing(self, default: DefaultObject) -> bool:
+        resource_type, namespace, name = self._locate(default)
+        key = paths.key(resource_type.resource, namespace, name)
+        return self._cached(default) is None and key not in self._caches.unreadable.of(
+            resource_type.resource
+        )
+
+    def _cached(self, default: DefaultObject) -> Entry | None:
+        resource_type, namespace, name = self._locate(default)
+        resource = resource_type.resource
+        return self._caches.of(resource).get(paths.key(resource, namespace, name))
+
+    def _locate(self, default: DefaultObject) -> tuple[ResourceType, str, str]:
+        resource_type = self._resources.find(GROUP, "v1", default.plural)
+        return resource_type, trees.namespace_of(default.tree), trees.name_of(default.tree)

@@ -1,0 +1,169 @@
+"""Maintains the default FlowSchemas and priority levels, and applies all that exist.
+
+Source: Kubernetes pkg/registry/flowcontrol/ensurer, and
+staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_controller.go.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import aclosing
+from typing import Final
+
+from pybernetes.component.clock import Clock
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery import timestamps
+from pybernetes.machinery.errors import AlreadyExists, ApiError
+from pybernetes.machinery.resource import Json
+from pybernetes.schema.scheme import ResourceType
+from pybernetes.transport.tasks import TaskGroup
+
+from ..core import trees
+from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, reconciled
+from ..core.served_resources import ServedResources
+from ..core.watching.entry import Entry
+from ..core.watching.selection import Selection
+from ..filters.flow_control import FlowControl
+from ..reading.watches import Watches
+from ..reading.watching import WatchOptions
+from ..storage.cache import Caches
+from ..writing.registry import Options, Registry
+from .bootstrap import complete_object
+from .housekeeping import RETRY_S, reconcile_on_wake
+
+GROUP: Final = "flowcontrol.apiserver.k8s.io"
+MANAGER: Final = "api-priority-and-fairness-config-producer-v1"
+START_DELAY_S: Final = 1.0
+"""Startup delay, to leave CPU to the starting cluster; the built-in defaults apply meanwhile."""
+RESTORE_INTERVAL_S: Final = 60.0
+"""Minimum interval between restores of a default, which may differ between server versions."""
+
+log = get_logger("flow-control")
+
+
+class ConfigController:
+    """Reconciles FlowSchemas and PriorityLevelConfigurations whenever one changes."""
+
+    def __init__(
+        self,
+        control: FlowControl,
+        resources: ServedResources,
+        registry: Registry,
+        caches: Caches,
+        watches: Watches,
+        clock: Clock,
+    ) -> None:
+        self._control = control
+        self._levels = resources.find(GROUP, "v1", "prioritylevelconfigurations")
+        self._schemas = resources.find(GROUP, "v1", "flowschemas")
+        self._registry = registry
+        self._caches = caches
+        self._watches = watches
+        self._clock = clock
+        self._changed = asyncio.Event()
+        self._next_restore_s: dict[tuple[str, str], float] = {}
+        self._postponed: dict[tuple[str, str], asyncio.TimerHandle] = {}
+
+    async def run(self) -> None:
+        """Reconcile until cancelled."""
+        await asyncio.sleep(START_DELAY_S)
+        async with TaskGroup() as tasks:
+            for resource_type in (self._levels, self._schemas):
+                tasks.create_task(self._follow(resource_type), name="flow-control")
+            await reconcile_on_wake("flow-control", self._changed, self.reconcile)
+
+    async def reconcile(self) -> None:
+        """Reconcile all objects once. Raises ApiError."""
+        levels = await self._ensure_defaults(self._levels, LEVELS)
+        schemas = await self._ensure_defaults(self._schemas, SCHEMAS)
+        if levels.keys() >= MANDATORY and schemas.keys() >= MANDATORY:
+            valid = [each for each in schemas.values() if _level_of(each) in levels]
+            self._control.use(valid, levels.values())
+        for name, schema in schemas.items():
+            await self._set_dangling(name, schema, is_dangling=_level_of(schema) not in levels)
+
+    async def _follow(self, resource_type: ResourceType) -> None:
+        while True:
+            self._changed.set()
+            try:
+                watch = await self._watches.open(resource_type, Selection(), WatchOptions())
+                async with aclosing(watch.batches()) as batches:
+                    async for _ in batches:
+                        self._changed.set()
+            except ApiError as error:
+                log.info("watch ended", why=error.message)
+            await asyncio.sleep(RETRY_S)
+
+    async def _ensure_defaults(
+        self, resource_type: ResourceType, defaults: Sequence[Json]
+    ) -> Mapping[str, Json]:
+        """Create or restore the default objects; return the cached objects by name."""
+        cache = self._caches.of(resource_type.resource)
+        existing = {trees.name_of(each): each for each in map(_tree, cache.select("", Selection()))}
+        options = Options(manager=MANAGER)
+        for default in defaults:
+            name = trees.name_of(default)
+            if name not in existing:
+                try:
+                    await self._registry.create(
+                        resource_type, "", complete_object(resource_type, default), options
+                    )
+                except AlreadyExists:
+                    continue  # the watch will trigger another reconcile
+                log.info("created", resource=resource_type.resource.plural, name=name)
+            elif (updated := reconciled(existing[name], default)) is not None:
+                key, now_s = (resource_type.resource.plural, name), self._clock.monotonic_s()
+                if _is_from_a_server(existing[name]) and now_s < self._next_restore_s.get(key, 0.0):
+                    self._postpone(key, self._next_restore_s[key] - now_s)
+                    continue
+                await self._registry.update(resource_type, "", name, updated, options)
+                self._next_restore_s[key] = now_s + RESTORE_INTERVAL_S
+                log.info("updated", resource=resource_type.resource.plural, name=name)
+        return existing
+
+    def _postpone(self, key: tuple[str, str], wait_s: float) -> None:
+        """Schedule a reconcile for when a default may be restored again."""
+        if key in self._postponed:
+            self._postponed[key].cancel()
+        self._postponed[key] = asyncio.get_running_loop().call_later(wait_s, self._changed.set)
+
+    async def _set_dangling(self, name: str, schema: Json, *, is_dangling: bool) -> None:
+        """Set a FlowSchema's Dangling condition."""
+        level = _level_of(schema)
+        suffix = "but there is no such object" if is_dangling else "and it exists"
+        condition = {
+            "type": "Dangling",
+            "status": "True" if is_dangling else "False",
+            "reason": "NotFound" if is_dangling else "Found",
+            "message": (
+                "This FlowSchema references the PriorityLevelConfiguration object named "
+                f'"{level}" {suffix}'
+            ),
+        }
+        conditions = trees.items(schema, "status.conditions")
+        if any(condition.items() <= each.items() for each in conditions):
+            return
+        condition["lastTransitionTime"] = timestamps.format(self._clock.now())
+        rest = [each for each in conditions if each.get("type") != "Dangling"]
+
+        def with_condition(current: Json) -> Json:
+            return {**current, "status": {"conditions": [*rest, condition]}}
+
+        await self._registry.modify(self._schemas, "", name, with_condition)
+
+
+def _tree(entry: Entry) -> Json:
+    return entry.tree()
+
+
+def _is_from_a_server(tree: Json) -> bool:
+    """Return whether only API servers have written an object's spec."""
+    entries = trees.items(tree, "metadata.managedFields")
+    return all(
+        entry.get("manager") == MANAGER
+        for entry in entries
+        if "f:spec" in entry.get("fieldsV1", ())
+    )
+
+
+def _level_of(schema: Json) -> str:
+    return trees.text(schema, "spec.priorityLevelConfiguration.name")

@@ -1,0 +1,157 @@
+"""The resources of the schema that this server implements and serves."""
+
+import dataclasses
+from collections.abc import Iterator, Sequence
+
+from pybernetes.machinery.errors import MethodNotAllowed, NotFound
+from pybernetes.machinery.releases import DEFAULT, Release
+from pybernetes.schema.scheme import ResourceType, Scheme
+
+from .custom import deprecation
+from .custom.catalogue import Catalogue
+from .custom.definition import Definition
+from .custom.kind import CustomResource
+
+_SUBRESOURCES = frozenset(
+    {
+        "approval",
+        "attach",
+        "binding",
+        "ephemeralcontainers",
+        "eviction",
+        "exec",
+        "finalize",
+        "log",
+        "portforward",
+        "proxy",
+        "resize",
+        "scale",
+        "status",
+        "token",
+    }
+)
+
+_DEPRECATED = {
+    ("", "v1", "componentstatuses"): "v1 ComponentStatus is deprecated in v1.19+",
+    ("", "v1", "endpoints"): (
+        "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
+    ),
+}
+
+_ADDON_GROUPS = ("autoscaling.k8s.io", "metrics.k8s.io")
+
+STREAMED = frozenset({"attach", "exec", "log", "portforward", "proxy"})
+"""Subresources that are HTTP streams. Their verbs never apply to the parent object."""
+
+NOT_FOUND_TEXT = "the server could not find the requested resource"
+NOT_ALLOWED_TEXT = "the server does not allow this method on the requested resource"
+
+
+class _Trimmed(Scheme):
+    """The scheme without unimplemented subresources."""
+
+    def __init__(self, full_scheme: Scheme, release: Release, *, addons: bool) -> None:
+        super().__init__(full_scheme.types)
+        resource_types = [
+            each
+            for each in _implemented(full_scheme, release)
+            if addons or each.resource.group not in _ADDON_GROUPS
+        ]
+        self._by_plural = {
+            (*_group_version(each), each.resource.plural): each for each in resource_types
+        }
+        self._by_kind = {
+            (*_group_version(each), each.resource.kind): each for each in resource_types
+        }
+
+
+def _group_version(served: ResourceType) -> tuple[str, str]:
+    return served.resource.group, served.resource.version
+
+
+class ServedResources:
+    """The served resources, by group, version and plural."""
+
+    def __init__(self, scheme: Scheme, release: Release = DEFAULT, *, addons: bool = True) -> None:
+        self.release = release
+        self.scheme: Scheme = _Trimmed(scheme, release, addons=addons)
+        """The built-in resources."""
+        self.stored = _Trimmed(scheme, DEFAULT, addons=addons) if release.missing else self.scheme
+        """Also those that the release lacks: ClusterIPs are always allocated as IPAddresses."""
+        self._built_in = {
+            (each.resource.group, each.resource.plural) for each in self.stored.resources()
+        }
+        self.custom = Catalogue()
+        """The custom resources, which change with CRDs."""
+
+    def all(self) -> Sequence[ResourceType]:
+        """Return every resource served."""
+        custom = (
+            resource_type
+            for definition in self.custom.definitions.values()
+            if self.adds(definition)
+            for resource_type in self.custom.discoverable(definition)
+        )
+        return (*self.scheme.resources(), *custom)
+
+    def group_versions(self) -> Sequence[tuple[str, str]]:
+        """Return every (group, version) that has a resource; the core group first."""
+        pairs = ((each.resource.group, each.resource.version) for each in self.all())
+        return tuple(sorted(dict.fromkeys(pairs), key=lambda pair: pair[0] != ""))
+
+    def adds(self, definition: Definition) -> bool:
+        """Return whether a CRD defines a resource that is not built in."""
+        return not self.is_built_in(definition.group, definition.names.plural)
+
+    def is_built_in(self, group: str, plural: str) -> bool:
+        """Return whether a resource is built in; a CRD with its name has no effect."""
+        return (group, plural) in self._built_in
+
+    def at(self, group: str, version: str, plural: str) -> ResourceType | None:
+        """Return a resource, or None."""
+        resource_type = self.scheme.by_plural(group, version, plural)
+        if resource_type is None and (group, plural) not in self._built_in:
+            return self.custom.at(group, version, plural)
+        return resource_type
+
+    def find(self, group: str, version: str, plural: str) -> ResourceType:
+        """Return a resource. Raises NotFound."""
+        resource_type = self.at(group, version, plural)
+        if resource_type is None:
+            raise NotFound(NOT_FOUND_TEXT)
+        return resource_type
+
+
+def check_verb(served: ResourceType, subresource: str, verb: str) -> None:
+    """Raise MethodNotAllowed for an unsupported verb, NotFound for an unknown subresource."""
+    verbs: tuple[str, ...] = served.verbs
+    if subresource:
+        if subresource not in served.subresources:
+            raise NotFound(NOT_FOUND_TEXT)
+        verbs = () if subresource in STREAMED else served.subresources[subresource].verbs
+    if verb not in verbs:
+        raise MethodNotAllowed(NOT_ALLOWED_TEXT)
+
+
+def deprecation_warning(served: ResourceType, release: Release) -> str:
+    """Return the warning for every request to a deprecated resource; empty for others."""
+    if isinstance(served, CustomResource):
+        return deprecation.warning(served.definition, served.resource)
+    resource = served.resource
+    text = _DEPRECATED.get((resource.group, resource.version, resource.plural), "")
+    return text and "".join(release.warnings([text]))
+
+
+def _implemented(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
+    for resource_type in scheme.resources():
+        group, plural = resource_type.resource.group, resource_type.resource.plural
+        if not release.serves(group, plural):
+            continue
+        yield dataclasses.replace(
+            resource_type,
+            subresources={
+                name: subresource
+                for name, subresource in sorted(resource_type.subresources.items())
+                if name in _SUBRESOURCES and release.serves(group, f"{plural}/{name}")
+            },
+        )

@@ -1,1 +1,0 @@
-"""Serves CRDs as they are created, updated and deleted."""

@@ -1,0 +1,209 @@
+"""Records each request that the audit policy selects.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,authn_audit}.go.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Protocol
+
+import orjson
+
+from pybernetes.component.clock import Clock
+from pybernetes.formats import yaml_values
+from pybernetes.machinery.resource import Json
+from pybernetes.schema import wire
+
+from ...auth.authn import User
+from ...auth.authz import Authorizers, denied
+from ...core.audit.event import REQUEST, RESPONSE, Event, RequestInfo
+from ...core.audit.policy import COMPLETE, RECEIVED, STARTED, Policy
+from ...core.auth.grants import Access
+from ...core.request_notes import RequestNotes
+from ...wire import protobuf
+from ...wire.messages import Answer, Request, Response, Upgrade
+from ...wire.negotiate import body_type
+from .current import CURRENT
+
+AUTHORIZATION = "authorization.k8s.io"
+_EMPTY_USER = User("", ())
+_WRITE_METHODS = ("POST", "PUT", "PATCH", "DELETE")
+
+
+class Backend(Protocol):
+    """An audit backend."""
+
+    def write(self, events: Sequence[Json]) -> None:
+        """Accept events. Never raises."""
+        ...
+
+
+class Auditor:
+    """Records audit events according to the audit policy."""
+
+    def __init__(self, policy: Policy, backends: Sequence[Backend], clock: Clock) -> None:
+        self._policy = policy
+        self._backends = backends
+        self._clock = clock
+
+    def begin(self, request: Request, user: User, access: Access, version: str) -> None:
+        """Start auditing an HTTP request, if the policy selects it."""
+        event = self.begin_event(_request_info(request), user, access, version)
+        if event is not None and request.method in _WRITE_METHODS:
+            request.read = _recording_reader(request, event)
+
+    def begin_event(
+        self, info: RequestInfo, user: User, access: Access, version: str
+    ) -> Event | None:
+        """Start and return a request's audit event; None if the policy does not select it."""
+        event = self._event(info, user, access, version)
+        if event is not None:
+            CURRENT.set(event)
+            self._write(event, RECEIVED)
+        return event
+
+    def impersonated(self, user: User, constraint: str = "") -> None:
+        """Record the impersonated user and the impersonation constraint."""
+        event = CURRENT.get()
+        if event is not None:
+            event.impersonate(user, constraint)
+
+    async def check(self, authorizers: Authorizers, user: User, access: Access) -> None:
+        """Authorize the request and record the decision. Raises Forbidden."""
+        verdict = await authorizers.authorize(user, access)
+        self.authorized(verdict.reason, is_allowed=verdict.allowed)
+        if not verdict.allowed:
+            raise denied(user, access, verdict.reason)
+
+    def record_rpc_body(self, body: bytes, *, is_patch: bool) -> None:
+        """Record the body of an authorized gRPC call."""
+        event = CURRENT.get()
+        if event is not None and body and (not is_patch or event.level >= REQUEST):
+            event.record_request(value_of(body, ""))
+
+    def record_rpc_response(self, code: int, body: bytes) -> None:
+        """Record the response to a gRPC call."""
+        event = CURRENT.get()
+        if event is not None:
+            records_body = body and event.level >= RESPONSE
+            event.record_response(
+                code, value_of(body, "", is_response=True) if records_body else None
+            )
+
+    def authorized(self, reason: str, *, is_allowed: bool) -> None:
+        """Record the authorization decision and its reason."""
+        event = CURRENT.get()
+        if event is not None:
+            decision = "allow" if is_allowed else "forbid"
+            event.annotations.setdefault(f"{AUTHORIZATION}/decision", decision)
+            event.annotations.setdefault(f"{AUTHORIZATION}/reason", reason)
+
+    def authentication_failed(self, request: Request, access: Access, version: str) -> None:
+        """Record an HTTP request that failed authentication."""
+        self.unauthenticated(_request_info(request), access, version, _failure_message(request))
+
+    def unauthenticated(self, info: RequestInfo, access: Access, version: str, reason: str) -> None:
+        """Record a request that failed authentication."""
+        event = self._event(info, None, access, version)
+        if event is not None:
+            event.record_response(401, message=reason)
+            self._write(event, STARTED)
+
+    def record_response(self, response: Answer, notes: RequestNotes | None) -> None:
+        """Record the current request's response and audit annotations."""
+        event = CURRENT.get()
+        if event is None:
+            return
+        if notes is not None:
+            event.annotations.update(notes.annotations)
+        if isinstance(response, Response):
+            records_body = event.level >= RESPONSE or response.status >= 400
+            event.record_response(response.status, _tree(response) if records_body else None)
+            return
+        event.record_response(101 if isinstance(response, Upgrade) else 200)
+        self.started()
+
+    def end(self) -> None:
+        """Write the ResponseComplete event."""
+        event = CURRENT.get()
+        if event is not None:
+            if not event.has_response:
+                event.record_response(200, message="Connection closed early")
+            self._write(event, COMPLETE)
+            CURRENT.set(None)
+
+    def started(self) -> None:
+        """Write the ResponseStarted event of a long-running request."""
+        event = CURRENT.get()
+        if event is not None:
+            self._write(event, STARTED)
+
+    def _event(
+        self, info: RequestInfo, user: User | None, access: Access, version: str
+    ) -> Event | None:
+        detail = self._policy.detail(user or _EMPTY_USER, access)
+        if not detail.level:
+            return None
+        return Event(detail, info, user, access, version, self._clock.now())
+
+    def _write(self, event: Event, stage: str) -> None:
+        written = event.at(stage, self._clock.now())
+        if written is not None:
+            for backend in self._backends:
+                backend.write([written])
+
+
+def _request_info(request: Request) -> RequestInfo:
+    agent = request.header("user-agent")
+    return RequestInfo(request.target, request.audit_id, agent, _sources(request))
+
+
+def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[bytes]]:
+    """Wrap the request's body reader so that it records the body in the event."""
+    read = request.read
+
+    async def read_and_record() -> bytes:
+        body = await read()
+        if body and (request.method != "PATCH" or event.level >= REQUEST):
+            event.record_request(value_of(body, body_type(request.header("content-type"))))
+        return body
+
+    return read_and_record
+
+
+def _tree(response: Response) -> Any:
+    body = response.body
+    raw = body if isinstance(body, bytes) else body.whole()
+    return value_of(raw, response.content_type.partition(";")[0], is_response=True)
+
+
+def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
+    """Decode a JSON, YAML or protobuf body; None if that fails."""
+    try:
+        if body.startswith(protobuf.MAGIC):
+            return protobuf.decode_any(body, is_response=is_response)
+        if "yaml" in media_type:
+            return yaml_values.load(body)
+        return orjson.loads(body)
+    except (ValueError, wire.WireError):
+        return None
+
+
+def _sources(request: Request) -> tuple[str, ...]:
+    """Return the source IPs: those from proxy headers, then the peer's address."""
+    forwarded = [each.strip() for each in request.header("x-forwarded-for").split(",")]
+    real = request.header("x-real-ip").strip()
+    if real and real not in forwarded:
+        forwarded.append(real)
+    address = request.peer.address.rpartition(":")[0].strip("[]")
+    source_ips = [each for each in forwarded if each]
+    return (*source_ips, address) if address and source_ips[-1:] != [address] else tuple(source_ips)
+
+
+def _failure_message(request: Request) -> str:
+    kind, _, token = request.header("authorization").strip().partition(" ")
+    attempted = [kind.lower()] if token and kind.lower() in ("basic", "bearer") else []
+    if request.peer.certificate or request.peer.refused:
+        attempted.append("x509")
+    if not attempted:
+        return "Authentication failed, no credentials provided"
+    return f"Authentication failed, attempted: {', '.join(attempted)}"

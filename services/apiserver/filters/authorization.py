@@ -1,0 +1,50 @@
+"""Impersonation and authorization with their audit records, for REST and gRPC alike."""
+
+from typing import TYPE_CHECKING
+
+from pybernetes.transport.http.request import Headers
+
+from ..auth import impersonation
+from ..auth.authn import User
+from ..auth.authz import Authorizers
+from ..core.auth.grants import Access
+
+if TYPE_CHECKING:
+    from .audit.auditor import Auditor
+
+
+class Filters:
+    """The request filters that run after authentication."""
+
+    def __init__(self, authorizers: Authorizers, auditor: "Auditor | None") -> None:
+        self._authorizers = authorizers
+        self._auditor = auditor
+
+    async def impersonate(
+        self, user: User, headers: Headers, access: Access, *, accounts_first: bool = False
+    ) -> User:
+        """Return the impersonated user of a request. Raises Forbidden, BadRequest.
+
+        `accounts_first` tries unconstrained ServiceAccount impersonation first, which every
+        controller call uses.
+        """
+        pairs = impersonation.pairs_of(headers)
+        if not pairs:
+            return user
+        authorizers, account = self._authorizers, None
+        if accounts_first:
+            account = await impersonation.as_service_account(user, pairs, authorizers)
+        if account is not None:
+            user, constraint = account, ""
+        else:
+            user, constraint = await impersonation.impersonated(user, access, pairs, authorizers)
+        if self._auditor is not None:
+            self._auditor.impersonated(user, constraint)
+        return user
+
+    async def authorize(self, user: User, access: Access) -> None:
+        """Raise Forbidden unless the user has the permission."""
+        if self._auditor is None:
+            await self._authorizers.check(user, access)
+        else:
+            await self._auditor.check(self._authorizers, user, access)

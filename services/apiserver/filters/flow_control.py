@@ -1,0 +1,156 @@
+"""Admits, queues or rejects each request under APF.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/priority-and-fairness.go.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from pybernetes.component.metrics import Histogram
+from pybernetes.machinery.errors import THROTTLED, TooManyRequests
+from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import BoundedCache, size_of
+
+from ..auth.authn import User
+from ..core import request_notes
+from ..core.auth.grants import Access
+from ..core.flow_control.defaults import LEVELS, SCHEMAS
+from ..core.flow_control.levels import Level, can_dispatch, levels_of
+from ..core.flow_control.schemas import Schema, schemas_of
+
+WAIT_S: Final = 15.0
+"""Maximum queueing time: a quarter of Kubernetes' request timeout."""
+OBJECTS_PER_SEAT: Final = 100
+WIDTH_MAX: Final = 10
+WAITS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
+
+Waiting = asyncio.Future[None]
+
+
+class Flow:
+    """A FlowSchema, its priority level and their request metrics."""
+
+    __slots__ = ("dispatched", "headers", "level", "rejected", "schema", "waits")
+
+    def __init__(self, schema: Schema, level: Level[Waiting]) -> None:
+        self.schema = schema
+        self.level = level
+        names = ("X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID")
+        uids = (schema.uid, level.uid)
+        self.headers = [pair for pair in zip(names, uids, strict=True) if pair[1]]
+        self.dispatched = 0
+        self.rejected: dict[str, int] = {}
+        self.waits = Histogram(WAITS_S)
+
+
+@dataclass(frozen=True, slots=True)
+class _CachedFlow:
+    """A cached flow, keyed by identity: the same user and access objects recur."""
+
+    user: User
+    access: Access
+    flow: Flow
+
+
+class FlowControl:
+    """Tracks all flows and the seats in use."""
+
+    def __init__(self, seats: int, count_of: Callable[[str, str], int]) -> None:
+        """`seats` is the total concurrency limit of all priority levels.
+
+        `count_of` returns the number of objects of a resource, by group and plural.
+        """
+        self._seats = seats
+        self._count_of = count_of
+        self.flows: dict[str, Flow] = {}
+        self.levels: dict[str, Level[Waiting]] = {}
+        self._schemas: list[Schema] = []
+        self._cache: BoundedCache[tuple[int, int], _CachedFlow] = BoundedCache()
+        self.use(SCHEMAS, LEVELS)
+
+    def use(self, schemas: Iterable[Json], levels: Iterable[Json]) -> None:
+        """Apply a new configuration. Requests already queued keep using the old one."""
+        self.levels = levels_of(levels, self._seats)
+        fallback = self.levels["catch-all"]
+        self._schemas = schemas_of(schemas)
+        previous, self.flows = self.flows, {}
+        for schema in self._schemas:
+            flow = Flow(schema, self.levels.get(schema.level, fallback))
+            if (before := previous.get(schema.name)) is not None:
+                flow.dispatched, flow.rejected = before.dispatched, before.rejected
+                flow.waits = before.waits
+            self.flows[schema.name] = flow
+        self._cache.clear()
+
+    def flow_of(self, user: User, access: Access) -> Flow:
+        """Return the flow of a request."""
+        key = id(user), id(access)
+        cached = self._cache.get(key)
+        if cached is not None and cached.user is user and cached.access is access:
+            return cached.flow
+        flow_schema = next((each for each in self._schemas if each.covers(user, access)), None)
+        flow = self.flows[flow_schema.name if flow_schema is not None else "catch-all"]
+        self._cache.put(key, _CachedFlow(user, access, flow), size_of(key, user, access))
+        return flow
+
+    def width(self, access: Access) -> int:
+        """Return how many seats a request takes; large lists take more."""
+        if access.verb != "list":
+            return 1
+        count = self._count_of(access.group, access.resource)
+        return max(1, min(WIDTH_MAX, -(-count // OBJECTS_PER_SEAT)))
+
+    async def begin(self, flow: Flow, user: User, access: Access, width: int = 1) -> None:
+        """Acquire seats for a request, queueing if needed; `end` releases them.
+
+        Raises TooManyRequests.
+        """
+        level = flow.level
+        if level.is_exempt or (not level.waiting and self._may_take(level, width)):
+            level.used += width
+            flow.dispatched += 1
+            return
+        loop = asyncio.get_running_loop()
+        started_s, waiting = loop.time(), loop.create_future()
+        if not level.enqueue(
+            waiting, width, f"{flow.schema.name}/{flow.schema.flow(user, access)}"
+        ):
+            raise self._reject(flow, "queue-full" if level.queues else "concurrency-limit")
+        try:
+            with request_notes.waiting():
+                async with asyncio.timeout(WAIT_S):
+                    await waiting
+        except TimeoutError:
+            if not waiting.done() or waiting.cancelled():
+                level.remove(waiting)
+                raise self._reject(flow, "time-out") from None
+        except asyncio.CancelledError:
+            if waiting.done() and not waiting.cancelled():
+                self.end(flow, width)  # seats were granted to a cancelled request
+            level.remove(waiting)
+            raise
+        flow.dispatched += 1
+        flow.waits.observe(loop.time() - started_s)
+
+    def end(self, flow: Flow, width: int = 1) -> None:
+        """Release a request's seats and dispatch queued requests."""
+        level = flow.level
+        level.used -= width
+        for each in (level, *self.levels.values()):  # other levels may be able to borrow the seats
+            while each.waiting and self._may_take(each, needed := each.head()):
+                waiting = each.dequeue()
+                if not waiting.done():
+                    each.used += needed
+                    waiting.set_result(None)
+
+    def _may_take(self, level: Level[Waiting], width: int) -> bool:
+        if level.used + width <= level.seats:
+            return True
+        return can_dispatch(level, width, self.levels.values())
+
+    def _reject(self, flow: Flow, reason: str) -> TooManyRequests:
+        flow.rejected[reason] = flow.rejected.get(reason, 0) + 1
+        request_notes.throttled()
+        return TooManyRequests(THROTTLED, details={"retryAfterSeconds": 1})

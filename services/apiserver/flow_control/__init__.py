@@ -1,1 +1,0 @@
-"""API Priority and Fairness (APF): queues or rejects requests to prevent starvation."""

@@ -1,0 +1,126 @@
+"""Content negotiation: the Accept and Content-Type headers.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiation.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from pybernetes.machinery.errors import NotAcceptable
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.memo import memoized
+
+from .decode import JSON_TYPE, YAML_TYPE
+from .protobuf import MEDIA_TYPE
+
+PROTOBUF_TYPE = MEDIA_TYPE
+
+TABLE = "Table"
+PARTIAL = "PartialObjectMetadata"
+PARTIAL_LIST = "PartialObjectMetadataList"
+AGGREGATED = "APIGroupDiscoveryList"
+_META = "meta.k8s.io"
+_DISCOVERY = "apidiscovery.k8s.io"
+
+MEDIA_TYPES = (JSON_TYPE, YAML_TYPE, PROTOBUF_TYPE)
+"""Media types of responses, the default first."""
+
+STREAM_TYPES = (JSON_TYPE, PROTOBUF_TYPE)
+"""Media types of watches; YAML has no event framing."""
+
+_TEXT_ONLY = (TABLE, AGGREGATED)
+_VERSIONS = {AGGREGATED: (_DISCOVERY, ("v2", "v2beta1"))}
+_META_VERSIONS = (_META, ("v1", "v1beta1"))
+
+
+@dataclass(frozen=True, slots=True)
+class Form:
+    """The negotiated format of a response."""
+
+    media_type: str = JSON_TYPE
+    convert: str = ""
+    """Table, PartialObjectMetadata and so on; empty for the object itself."""
+    version: str = ""
+    """The API version of the `convert` kind."""
+    is_pretty: bool = False
+
+
+def form(accept: str, *conversions: str, streams: bool = False, has_message: bool = True) -> Form:
+    """Return the first supported format that the client accepts. Raises NotAcceptable.
+
+    `conversions` are the allowed `as=` kinds; `streams` is true for a watch. A kind without a
+    protobuf message (`has_message`) can use protobuf only when converted.
+    """
+    return _negotiate(accept, conversions, streams, has_message)
+
+
+@memoized
+def _negotiate(accept: str, conversions: tuple[str, ...], streams: bool, has_message: bool) -> Form:
+    offered = STREAM_TYPES if streams else MEDIA_TYPES
+    if not accept.strip():
+        return Form()
+    for media_range, parameters in accepted(accept):
+        for media_type in offered:
+            if _matches(media_range, media_type):
+                form = _form(media_type, parameters, conversions)
+                if form is not None and (
+                    has_message or form.convert or media_type != PROTOBUF_TYPE
+                ):
+                    return form
+    raise NotAcceptable(f"only the following media types are accepted: {', '.join(offered)}")
+
+
+def error_form(accept: str) -> Form:
+    """Return the format of an error response; JSON if no accepted type is supported."""
+    try:
+        return form(accept)
+    except NotAcceptable:
+        return Form()
+
+
+def body_type(content_type: str) -> str:
+    """Return a body's media type; JSON by default."""
+    return content_type.partition(";")[0].strip().lower() or JSON_TYPE
+
+
+def _matches(media_range: str, media_type: str) -> bool:
+    if media_range in (media_type, "*/*"):
+        return True
+    return media_range == "application/*"
+
+
+def _form(
+    media_type: str, parameters: Mapping[str, str], conversions: tuple[str, ...]
+) -> Form | None:
+    if parameters.get("stream", "watch") not in ("", "watch"):
+        return None
+    is_pretty = parameters.get("pretty") == "1"
+    convert = parameters.get("as", "")
+    if not convert:
+        return Form(media_type, is_pretty=is_pretty)
+    if convert not in conversions or (media_type == PROTOBUF_TYPE and convert in _TEXT_ONLY):
+        return None
+    group, versions = _VERSIONS.get(convert, _META_VERSIONS)
+    version = parameters.get("v", "")
+    if parameters.get("g", "") != group or version not in versions:
+        return None
+    return Form(media_type, convert, version, is_pretty)
+
+
+def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
+    """Yield the accepted media ranges by descending quality, with wildcards last on ties."""
+    media_ranges: list[tuple[float, int, str, dict[str, str]]] = []
+    for part in accept.split(","):
+        media_range, *texts = [token.strip() for token in part.split(";")]
+        parameters = {}
+        for text in texts:
+            name, _, value = text.partition("=")
+            parameters[name.strip().lower()] = value.strip().strip('"')
+        try:
+            quality = float(parameters.pop("q", "1"))
+        except ValueError:
+            quality = 0.0
+        if quality > 0:
+            media_ranges.append((quality, media_range.count("*"), media_range.lower(), parameters))
+    media_ranges.sort(key=lambda entry: (-entry[0], entry[1]))
+    for _, _, media_range, parameters in media_ranges:
+        yield media_range, parameters

@@ -1,0 +1,37 @@
+"""Runs decisions that evaluate users' CEL: inline when cheap, in a thread when costly."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from pybernetes.cel import inline_budget
+from pybernetes.machinery.errors import Internal
+
+from ..core.missing_input import MissingInput
+
+TRIES_MAX: Final = 1_000
+"""Each attempt may discover one more missing input, after the previous one was fetched."""
+
+T = TypeVar("T")
+
+
+async def run_decision(decide: Callable[[], T]) -> T:
+    """Run a decision, fetching missing inputs and retrying. It must be safe to repeat."""
+    for _ in range(TRIES_MAX):
+        try:
+            return await _run_inline_or_in_thread(decide)
+        except MissingInput as missing:
+            await missing.fetch()
+    raise Internal("too many rounds of fetching missing inputs")
+
+
+async def _run_inline_or_in_thread(decide: Callable[[], T]) -> T:
+    """Run a decision inline; restart it in a thread if it exceeds the inline budget."""
+    inline_budget.begin()
+    try:
+        return decide()
+    except inline_budget.InlineBudgetExceeded:
+        pass
+    finally:
+        inline_budget.end()
+    return await asyncio.to_thread(decide)

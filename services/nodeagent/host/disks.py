@@ -1,0 +1,41 @@
+"""Measures disk capacity and usage."""
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from ..core.resources.storage import Disk, DiskUsage
+from .usage import of_directory
+
+
+def disk_of(path: Path) -> Disk:
+    """Return the file system of a path or of its nearest existing parent. Blocks briefly."""
+    while not path.exists():
+        path = path.parent
+    fs_stat = os.statvfs(path)
+    return Disk(
+        fs_stat.f_blocks * fs_stat.f_frsize,
+        fs_stat.f_bavail * fs_stat.f_frsize,
+        fs_stat.f_files,
+        fs_stat.f_favail,
+    )
+
+
+def directory_usage(directory: Path) -> DiskUsage:
+    """Return a directory's disk usage; zero if it is missing or unreadable."""
+    try:
+        usage = of_directory(directory)
+    except (FileNotFoundError, PermissionError):
+        return DiskUsage()
+    return DiskUsage(usage.bytes, usage.inodes)
+
+
+def files_usage(files: Iterable[Path]) -> DiskUsage:
+    """Return the total size of files, skipping those that no longer exist."""
+    total = DiskUsage()
+    for file in files:
+        try:
+            total = total.plus(DiskUsage(file.stat().st_size, 1))
+        except FileNotFoundError:
+            continue
+    return total

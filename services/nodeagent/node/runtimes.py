@@ -1,0 +1,110 @@
+"""Selects a node's runtime. Docker's client takes 100 ms to import, so it loads only if used."""
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.clock import Clock
+from pybernetes.component.logs import get_logger
+
+from ..cgroups.pods import PodGroups, open_groups
+from ..config import Config
+from ..core.node.settings import Settings
+from ..host import log_links
+from ..host.privileges import is_root
+from ..runtime.choice import RuntimeChoice, record_runtime, recorded_runtime
+from ..runtime.detect import DETECT_TIMEOUT_S, START_TIMEOUT_S, detect_runtime
+from ..runtime.process import runtime as process
+from ..runtime.process.runtime import ProcessRuntime
+from ..runtime.protocol import ContainerRuntime
+from ..uninterrupted import in_thread
+from ..volumes import files as volumes
+from .settings import read
+
+CHOICE: Final = "auto-runtime"
+"""A legacy file in the node's data directory, with a boot ID and the runtime of its pods."""
+
+log = get_logger("runtime")
+
+
+async def choose(
+    config: Config, clock: Clock, settings: Settings | None = None, groups: PodGroups | None = None
+) -> ContainerRuntime:
+    """Create the configured runtime, resolving `auto`."""
+    name = config.runtime
+    if name == "auto":
+        name, reason, *_ = await auto_choice(config.data_dir, _image_store(config))
+        log.info("runtime chosen", runtime=name, why=reason)
+    match name:
+        case "docker":
+            from ..runtime.docker.runtime import DockerRuntime
+
+            return DockerRuntime(config, clock, settings)
+        case "cri":
+            from ..runtime.cri.runtime import CriRuntime
+
+            return CriRuntime(config, clock, settings)
+        case "process":
+            return ProcessRuntime(config, clock, groups, settings)
+        case "fake":
+            from ..runtime.fake import FakeRuntime
+
+            return FakeRuntime(config, clock)
+    raise ValueError(f'--runtime: Unsupported value: "{config.runtime}"')
+
+
+async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
+    """Resolve `auto` for a node; the choice is made once per image store.
+
+    Another runtime would see neither the loaded images nor the node's containers.
+    """
+    inherited = _inherited(data_dir)
+    if (choice := recorded_runtime(image_store)) is None:
+        timeout_s = START_TIMEOUT_S if is_root() else DETECT_TIMEOUT_S
+        choice = inherited or await detect_runtime(timeout_s)
+        try:
+            choice = await in_thread(record_runtime, image_store, choice)
+        except OSError as error:  # a node must start on a full disk, to evict pods
+            log.warning("cannot save the chosen runtime", why=str(error))
+    return inherited or choice
+
+
+async def cleanup(config: Config, clock: Clock) -> None:
+    """Stop and remove all pods of this node, in any runtime."""
+    if (config.data_dir / "pods").is_dir():
+        await process.cleanup(config, clock)
+    if await _needs_docker_cleanup(config):
+        from ..runtime.docker import runtime as docker
+
+        await docker.cleanup(config)
+    if config.runtime == "cri" or (config.data_dir / "cri").is_dir():
+        from ..runtime.cri import runtime as cri
+
+        await cri.cleanup(config, clock)
+    await in_thread(open_groups(config, read(config.config)).remove_all)
+    await in_thread(volumes.remove_all, config.data_dir)
+    await in_thread(log_links.remove_all, config.data_dir)
+    (config.data_dir / CHOICE).unlink(missing_ok=True)
+
+
+def _inherited(data_dir: Path) -> RuntimeChoice | None:
+    """Return an older release's choice, except rootless Docker, which never worked."""
+    with suppress(FileNotFoundError):
+        runtime = (data_dir / CHOICE).read_text().partition(" ")[2]
+        if runtime == "process" or (runtime == "docker" and is_root()):
+            return RuntimeChoice(runtime, "the cluster used it before the upgrade")
+    return None
+
+
+async def _needs_docker_cleanup(config: Config) -> bool:
+    if (config.data_dir / "docker").is_dir():  # the node has run pods in Docker
+        return (await detect_runtime(START_TIMEOUT_S)).engine_answered
+    recorded = recorded_runtime(_image_store(config)) if config.runtime == "auto" else None
+    if (recorded.runtime if recorded else config.runtime) not in ("auto", "docker"):
+        return False
+    # A foreign engine may run another cluster with the same data directory, and so our labels.
+    return (await detect_runtime(START_TIMEOUT_S)).runtime == "docker"
+
+
+def _image_store(config: Config) -> Path:
+    return config.image_dir or config.data_dir / "images"

@@ -1,0 +1,69 @@
+"""TCP connections for probes and hooks, also to pods that the agent's network does not reach."""
+
+import asyncio
+import socket
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final
+
+from pybernetes.transport.tasks import TaskGroup
+
+from .localhost import connected
+
+CHUNK_BYTES: Final = 64 << 10
+
+SocketFor = Callable[[str], Awaitable[socket.socket | None]]
+"""`ContainerRuntime.socket_for`."""
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+async def open_connection(socket_for: SocketFor, host: str, port: int, **options: Any) -> Streams:
+    """As `asyncio.open_connection`. Raises OSError."""
+    sock = await socket_for(host)
+    if sock is None:
+        return await asyncio.open_connection(host, port, **options)
+    name = host if options.get("ssl") else None
+    sock = await connected(sock, host, port)
+    return await asyncio.open_connection(sock=sock, server_hostname=name, **options)
+
+
+@asynccontextmanager
+async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerator[str, None]:
+    """Yield a `host:port` that forwards one connection to a pod, for clients that open their own
+    socket.
+
+    Raises OSError.
+    """
+    sock = await socket_for(host)
+    if sock is None:
+        yield f"{host}:{port}"
+        return
+    with await connected(sock, host, port) as pod, socket.create_server(("127.0.0.1", 0)) as front:
+        front.setblocking(False)
+        async with TaskGroup() as tasks:
+            serving = tasks.create_task(_serve_one(front, pod))
+            yield f"127.0.0.1:{front.getsockname()[1]}"
+            serving.cancel()
+
+
+async def _serve_one(front: socket.socket, pod: socket.socket) -> None:
+    client, _ = await asyncio.get_running_loop().sock_accept(front)
+    with client:
+        await relay(client, pod, socket.SHUT_WR)
+
+
+async def relay(one: socket.socket, other: socket.socket, shutdown: int) -> None:
+    """Copy in both directions. When one side ends, the other is shut down in mode `shutdown`."""
+    async with TaskGroup() as tasks:
+        tasks.create_task(_copy(one, other, shutdown))
+        tasks.create_task(_copy(other, one, shutdown))
+
+
+async def _copy(source: socket.socket, target: socket.socket, shutdown: int) -> None:
+    loop = asyncio.get_running_loop()
+    with suppress(OSError):  # the client reports the end of its connection
+        try:
+            while data := await loop.sock_recv(source, CHUNK_BYTES):
+                await loop.sock_sendall(target, data)
+        finally:
+            target.shutdown(shutdown)

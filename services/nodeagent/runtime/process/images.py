@@ -1,0 +1,228 @@
+"""Provides images to the containers of a node that has no container engine."""
+
+import asyncio
+import os
+import platform
+from collections.abc import Sequence
+from contextlib import ExitStack
+from datetime import datetime
+from pathlib import Path
+from threading import Thread
+from typing import TYPE_CHECKING, Any
+from weakref import WeakValueDictionary
+
+from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.dataclass import dataclass
+
+from ...config import Config
+from ...core.images.configuration import STANDARD_PATH, anonymous_volumes, arguments
+from ...core.images.manifests import ImageError
+from ...core.images.pull_credentials import Login, matching, may_use
+from ...core.images.references import Reference
+from ...core.images.sources import NEVER, mirrors, wants_image
+from ...core.pods.observed import Image
+from ...images.store import Store, StoredImage
+from ...uninterrupted import in_thread
+from ..protocol import ContainerConfig, EmitEvent, StartError
+from ..pulling import Pulls, reference_of
+
+if TYPE_CHECKING:
+    from ...images.pull import Puller
+
+
+@dataclass(frozen=True, slots=True)
+class ImageRoot:
+    """An image that is used as a container's root file system."""
+
+    image: StoredImage
+    name: Reference
+    layers: tuple[Path, ...]
+    """The layer directories, topmost first."""
+
+    @property
+    def user(self) -> str:
+        """The user in the image config."""
+        return self.image.configuration.user
+
+    def spec(self, config: ContainerConfig, hostname: str) -> dict[str, Any]:
+        """Return the image's part of the shim's spec. Raises StartError."""
+        image_config = self.image.configuration
+        argv = arguments(image_config, config.command, config.args)
+        if not argv:
+            text = f"no command specified: neither container {config.name} nor its image has one"
+            raise StartError("CreateContainerError", text)
+        terminal = {"TERM": "xterm"} if config.tty else {}
+        defaults = {"PATH": STANDARD_PATH, "HOSTNAME": hostname, **terminal}
+        digest = self.image.digest
+        return {
+            "image_name": str(self.name),
+            "image_id": f"{self.name.name}@{digest}" if digest else self.image.id,
+            "layers": [str(each) for each in self.layers],
+            "volumes": anonymous_volumes(image_config, [each.target for each in config.mounts]),
+            "argv": argv,
+            "env": {**defaults, **image_config.env, **config.env},
+            "working_dir": config.working_dir or image_config.working_dir,
+            "user": self.user,
+            "stop_signal": config.stop_signal or image_config.stop_signal,
+        }
+
+
+class LocalImages:
+    """Finds images, pulls those that are missing, and removes them."""
+
+    def __init__(self, config: Config) -> None:
+        self._mode = config.images
+        self._insecure = config.insecure_registries
+        self._mirrors = mirrors(config.registry_mirrors)
+        self._store = Store((config.image_dir or config.data_dir / "images").absolute())
+        self._pulls = Pulls(config.docker_login)
+        self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def start(self) -> None:
+        """Clean up unfinished work of a previous agent."""
+        if self._mode != NEVER:
+            await in_thread(self._store.open)
+            self._flush_in_background()
+
+    def is_needed(self, config: ContainerConfig) -> bool:
+        """Return whether a container runs on its image, not the host's files. Raises StartError."""
+        if self._mode == NEVER:
+            return False
+        is_present = self.usable(config) is not None
+        has_program = bool(config.command) and _has_program(config)
+        return wants_image(
+            self._mode, config.command, is_present=is_present, has_program=has_program
+        )
+
+    async def root_of(
+        self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
+    ) -> ImageRoot:
+        """Return a container's image, pulling it if needed. Raises StartError.
+
+        Its layers stay locked until `locks` is closed.
+        """
+        image = await self._acquire(config, locks, emit)
+        return ImageRoot(
+            image, reference_of(config.image), tuple(map(self._store.layer, image.layers))
+        )
+
+    async def layers_of(
+        self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
+    ) -> tuple[Path, ...]:
+        """Return an image volume's layers, topmost first. Raises StartError.
+
+        They stay locked until `locks` is closed.
+        """
+        if self._mode == NEVER:
+            text = f"volume {config.name}: this node does not use images"
+            raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
+        image = await self._acquire(config, locks, emit)
+        return tuple(map(self._store.layer, image.layers))
+
+    async def _acquire(
+        self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
+    ) -> StoredImage:
+        while True:
+            await self._pulls.ensure(_ImagesOf(self, config), config, emit)
+            image = self.usable(config)
+            if image is not None and await in_thread(self._store.hold_all, image, locks):
+                break  # otherwise the image was just removed
+        self._store.use(image.id)
+        return image
+
+    def usable(self, config: ContainerConfig) -> StoredImage | None:
+        """Return a container's image if it is present and the pod's credentials allow its use."""
+        name = reference_of(config.image)
+        stored = self._store.find(str(name))
+        is_allowed = stored is not None and may_use(stored.keys, matching(name, config.logins))
+        return stored if is_allowed else None
+
+    async def pull(self, config: ContainerConfig, logins: Sequence[Login]) -> StoredImage:
+        """Pull a container's image. Raises StartError with the registry's error.
+
+        Concurrent pulls of one image are serialized.
+        """
+        name = reference_of(config.image)
+        lock = self._pull_locks.setdefault(str(name), asyncio.Lock())
+        async with lock:
+            stored = self.usable(config)
+            if stored is None or (name.tag and config.pull_policy == "Always"):
+                try:
+                    stored = await self._puller.pull(name, logins)
+                except ImageError as error:
+                    raise StartError("ErrImagePull", str(error)) from error
+                except OSError as error:
+                    raise StartError("ErrImagePull", f"cannot store the image: {error}") from error
+                self._flush_in_background()
+        return stored
+
+    @cached_property
+    def _puller(self) -> "Puller":
+        from ...images.pull import Puller  # its HTTP client takes 100 ms to import
+
+        return Puller(self._store, platform.machine(), self._insecure, self._mirrors)
+
+    def _flush_in_background(self) -> None:
+        """Flush new images to disk in the background, since that may be slow."""
+        Thread(target=self._store.flush, name="images-settle", daemon=True).start()
+
+    async def images(self) -> list[Image]:
+        if self._mode == NEVER:
+            return []
+        entries = await in_thread(lambda: list(self._store.images()))
+        return [_describe(each.image, each.names, each.used_at) for each in entries]
+
+    async def remove(self, id: str) -> None:
+        """Remove an image unless a container uses it."""
+        await in_thread(self._store.remove, id)
+
+
+@dataclass(frozen=True, slots=True)
+class _ImagesOf:
+    """A view of the images that one container may use."""
+
+    images: LocalImages
+    config: ContainerConfig
+    checks_access: bool = True
+
+    async def find_image(self, name: str) -> Image | None:
+        stored = self.images.usable(self.config)
+        if stored is None:
+            return None
+        pulled_name = f"{reference_of(name).name}@{stored.digest}"
+        return _describe(stored, (pulled_name if stored.digest else name,))
+
+    async def pull_image(self, config: ContainerConfig, logins: Sequence[Login]) -> Image:
+        return _describe(await self.images.pull(config, logins), (config.image,))
+
+
+def _describe(image: StoredImage, names: tuple[str, ...], used_at: datetime | None = None) -> Image:
+    return Image(
+        id=image.id,
+        names=names,
+        size_bytes=image.size_bytes,
+        user=image.configuration.user,
+        used_at=used_at,
+    )
+
+
+def _has_program(config: ContainerConfig) -> bool:
+    """Return whether the container's command exists on the host or in its volumes."""
+    program = config.command[0]
+    directories = [config.working_dir or "/"]
+    if "/" not in program:
+        default_path = f"{STANDARD_PATH}:{os.environ.get('PATH', '')}"
+        directories = (config.env.get("PATH") or default_path).split(":")
+    return any(
+        os.access(_host_path(config, f"{each}/{program}"), os.X_OK) for each in directories if each
+    )
+
+
+def _host_path(config: ContainerConfig, path: str) -> str:
+    """Translate a container path to a host path, taking volume mounts into account."""
+    path = os.path.normpath(path)
+    for mount in sorted(config.mounts, key=lambda each: -len(each.target)):
+        target = mount.target.rstrip("/")
+        if path == target or path.startswith(f"{target}/"):
+            return f"{mount.source}{path[len(target) :]}"
+    return path

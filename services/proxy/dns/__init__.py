@@ -1,0 +1,1 @@
+"""Cluster DNS: answers for Services and pods, and forwarding of other names."""

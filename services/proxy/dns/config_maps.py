@@ -1,0 +1,136 @@
+"""Applies the ConfigMaps kube-dns, coredns and coredns-custom in kube-system.
+
+The last valid content is kept on disk, so it also applies after a restart while the API server is
+down or a ConfigMap is invalid.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.client.events import EventRecorder
+from pybernetes.client.informer import Informer
+from pybernetes.component.logs import get_logger
+from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
+from pybernetes.formats import coredns
+from pybernetes.linux.files import replace_file
+
+from ..config import Config
+from ..core import stub_domains, wire
+from ..core.custom_names import CustomNames, forwarding_of
+from ..core.resolvers import Forwarding
+from ..core.zone import Zone
+from .forwarder import Forwarder
+
+log = get_logger("dns")
+
+
+class DnsConfig:
+    """Applies each ConfigMap's last valid content to the zone and the forwarder."""
+
+    def __init__(
+        self,
+        config: Config,
+        saved: Mapping[str, Path],
+        maps: Mapping[str, Informer[ConfigMap]],
+        zone: Zone,
+        forwarder: Forwarder,
+        events: EventRecorder,
+    ) -> None:
+        self._cluster_domain = config.cluster_domain
+        self._own_server = config.dns_address, config.dns_port
+        self._saved = saved
+        self._maps = maps
+        self._zone = zone
+        self._forwarder = forwarder
+        self._events = events
+        self._blocks = {name: list[tuple[str, coredns.Block]]() for name in COREDNS_CONFIG_MAPS}
+        self._forwarding: dict[str, Forwarding] = {each: {} for each in (*self._blocks, *maps)}
+        """By ConfigMap; a later one has priority."""
+        self._changed = asyncio.Event()
+        for name, informer in maps.items():
+            self._restore(name)
+            informer.add_handler(partial(self._apply, name))
+
+    async def run(self) -> None:
+        """Look for forwarding loops after each change, until cancelled."""
+        for name, informer in self._maps.items():
+            await informer.synced.wait()
+            if not informer.list():  # it may have been deleted while the proxy was down
+                self._apply(name, None, None)
+        while True:
+            await self._changed.wait()
+            self._changed.clear()
+            for informer in self._maps.values():
+                for config_map in informer.list():
+                    await self._report_loops(config_map)
+
+    def _apply(self, name: str, old: ConfigMap | None, new: ConfigMap | None) -> None:
+        try:
+            warnings = self._use(name, new.data if new else {})
+        except ValueError as error:
+            assert new is not None
+            self._warn(new, "InvalidDNSConfig", f"{error}; the last valid settings stay in use")
+            return
+        if new and warnings:
+            self._warn(new, "IgnoredDNSConfig", "; ".join(warnings))
+        self._save(name, new.data if new else {})
+        self._changed.set()
+
+    def _use(self, name: str, data: Mapping[str, str]) -> list[str]:
+        """Return what is ignored. Raises ValueError, and then changes nothing."""
+        warnings: list[str] = []
+        if name in self._blocks:
+            self._blocks[name], warnings = coredns.parse(data)
+            self._forwarding[name] = forwarding_of(self._blocks[name], self._own_server)
+        else:
+            self._forwarding[name] = stub_domains.parse(
+                data, self._cluster_domain, self._own_server
+            )
+        blocks = [each for of_map in self._blocks.values() for each in of_map]
+        self._zone.update_rules(CustomNames(blocks).target_of if blocks else None)
+        self._forwarder.forwarding = {
+            domain: servers
+            for each in self._forwarding.values()
+            for domain, servers in each.items()
+        }
+        log.info("settings applied", config_map=name, domains=len(self._forwarding[name]))
+        return warnings
+
+    async def _report_loops(self, subject: ConfigMap) -> None:
+        for domain, servers in self._forwarding[subject.metadata.name].items():
+            for address, port in servers:
+                if self._changed.is_set():
+                    return
+                if await self._forwarder.detects_loop(domain, (address, port)):
+                    names = ".".join(wire.labels_of(domain)) or "external names"
+                    text = f"{address} port {port} forwards queries for {names} back to cluster DNS"
+                    self._warn(subject, "DNSForwardingLoop", text)
+
+    def _warn(self, subject: ConfigMap, reason: str, message: str) -> None:
+        name = subject.metadata.name
+        log.warning("fault in a ConfigMap", config_map=name, reason=reason, message=message)
+        self._events.event(subject, "Warning", reason, message)
+
+    def _restore(self, name: str) -> None:
+        try:
+            if (path := self._saved.get(name)) and path.exists():
+                self._use(name, msgspec.json.decode(path.read_bytes(), type=dict[str, str]))
+        except (OSError, ValueError, msgspec.MsgspecError) as error:
+            log.warning("saved settings are unreadable", config_map=name, error=str(error))
+
+    def _save(self, name: str, data: Mapping[str, str]) -> None:
+        if (path := self._saved.get(name)) is None:
+            return
+        try:
+            if data:
+                path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+                replace_file(path, msgspec.json.encode(data), 0o666, fsync=False)
+            else:
+                path.unlink(missing_ok=True)
+        except OSError as error:
+            log.warning("cannot save the settings", config_map=name, error=str(error))

@@ -1,0 +1,97 @@
+"""Receives many datagrams with one system call, and replies to them with another.
+
+Python has no binding for recvmmsg(2) and sendmmsg(2), whose manual pages describe the structures.
+"""
+
+import ctypes
+import errno
+import os
+import socket
+from collections.abc import Sequence
+from ctypes import POINTER, Structure, c_char, c_int, c_size_t, c_uint, c_void_p
+from mmap import MAP_PRIVATE, mmap
+
+from pybernetes.component.logs import get_logger
+
+from ..relay.datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX, Address
+
+ADDRESS_BYTES = 16
+"""The size of a `sockaddr_in`."""
+
+log = get_logger("datagrams")
+
+
+class _Iovec(Structure):
+    _fields_ = (("base", c_void_p), ("len", c_size_t))
+
+
+class _Msghdr(Structure):
+    _fields_ = (
+        *(("name", c_void_p), ("namelen", c_uint), ("iov", POINTER(_Iovec)), ("iovlen", c_size_t)),
+        *(("control", c_void_p), ("controllen", c_size_t), ("flags", c_int)),
+    )
+
+
+class _Mmsghdr(Structure):
+    _fields_ = (("hdr", _Msghdr), ("len", c_uint))
+
+
+class DatagramBatch:
+    """Buffers for the datagrams of a non-blocking IPv4 socket. A reply replaces its datagram."""
+
+    def __init__(self, sock: socket.socket) -> None:
+        self._sock = sock
+        self._libc = ctypes.CDLL(None, use_errno=True)
+        # Each slot holds an address, then a datagram. Pages are allocated on first use.
+        slot_bytes = ADDRESS_BYTES + DATAGRAM_BYTES_MAX
+        self._memory = mmap(-1, DATAGRAMS_MAX * slot_bytes, MAP_PRIVATE)
+        self._headers = (_Mmsghdr * DATAGRAMS_MAX)()
+        self._slots: list[tuple[int, _Mmsghdr, _Iovec]] = []
+        base = ctypes.addressof(c_char.from_buffer(self._memory))
+        for number, header in enumerate(self._headers):
+            at = number * slot_bytes + ADDRESS_BYTES
+            vector = _Iovec(base + at, DATAGRAM_BYTES_MAX)
+            header.hdr = _Msghdr(
+                base + at - ADDRESS_BYTES, ADDRESS_BYTES, ctypes.pointer(vector), 1
+            )
+            self._slots.append((at, header, vector))
+
+    def receive(self) -> list[bytes]:
+        """Return the waiting datagrams, up to `DATAGRAMS_MAX`. Raises OSError."""
+        count = self._libc.recvmmsg(self._sock.fileno(), self._headers, DATAGRAMS_MAX, 0, None)
+        if count < 0:
+            if (code := ctypes.get_errno()) == errno.EAGAIN:
+                return []
+            raise OSError(code, os.strerror(code))
+        memory = self._memory
+        return [memory[at : at + header.len] for at, header, _ in self._slots[:count]]
+
+    def sender(self, number: int) -> Address:
+        """Return the source of a datagram of the last `receive`."""
+        at = self._slots[number][0] - ADDRESS_BYTES
+        address = self._memory[at : at + ADDRESS_BYTES]
+        return socket.inet_ntoa(address[4:8]), int.from_bytes(address[2:4])
+
+    def reply(self, replies: Sequence[bytes | None]) -> None:
+        """Send each datagram's reply, if it has one. A reply that cannot be sent is dropped."""
+        memory, first = self._memory, 0
+        for number, reply in enumerate(replies):
+            if reply is None:
+                self._send(first, number)
+                first = number + 1
+            else:
+                at, _, vector = self._slots[number]
+                vector.len = size = len(reply)
+                memory[at : at + size] = reply
+        self._send(first, len(replies))
+
+    def _send(self, first: int, end: int) -> None:
+        slots = self._slots[first:end]
+        while first < end:
+            headers = ctypes.byref(self._slots[first][1])
+            sent = self._libc.sendmmsg(self._sock.fileno(), headers, end - first, 0)
+            if sent < 0:
+                log.debug("response dropped", error=os.strerror(ctypes.get_errno()))
+            first += max(sent, 1)  # the call stops at a reply that fails
+        for _, _, vector in slots:  # for the next `receive`
+            vector.len = DATAGRAM_BYTES_MAX

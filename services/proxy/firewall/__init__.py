@@ -1,0 +1,1 @@
+"""The host's packet filter: our nftables tables, and openings in other firewalls."""

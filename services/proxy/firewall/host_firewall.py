@@ -1,0 +1,255 @@
+"""Opens iptables, nftables and firewalld for a cluster; `core.openings` has the rules.
+
+Everything here blocks.
+"""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from ipaddress import IPv4Network
+from itertools import groupby
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.host_restrictions import Restriction
+
+from ..core import nft, openings
+from ..core.openings import ANY_BRIDGE, Chain, Opening
+from .nftables import NO_NFTABLES, Nftables
+
+FIREWALLD: Final = "firewalld"
+"""The name of firewalld's table, and the prefix of its temporary tables during a reload."""
+LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
+INCOMPATIBLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
+PROGRAM_TIMEOUT_S: Final = 60.0
+INTERFACE_NAME_BYTES: Final = 16
+
+log = get_logger("firewall")
+
+
+class HostFirewall:
+    """The rules of one cluster in the tables of other programs."""
+
+    def __init__(self, pods: IPv4Network, bridge: str) -> None:
+        self._pods = pods
+        self._bridge = bridge
+        self._nftables = Nftables()
+        self._guard = f"pybernetes-firewalld-{pods.network_address}"
+        self._guarded: Sequence[Opening] = ()
+        self._pods_in_rule = b"\1\0" + pods.network_address.packed[:2]
+        """The byte pattern of a comparison with the pod network in a rule."""
+
+    def apply(self, desired: Sequence[Opening]) -> list[Restriction]:
+        """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
+        chains = filter_chains()
+        restrictions: list[Restriction] = []
+        for backend in _backends(chains):
+            try:
+                restrictions += self._apply_iptables(backend, _iptables(backend), desired)
+            except OSError as error:
+                if INCOMPATIBLE.search(str(error)):
+                    # Only nft can edit this table. On other tables its rules would break iptables.
+                    continue
+                if desired and (
+                    backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
+                ):
+                    cause = f"cannot open the host's iptables-{backend} rules for pods: {error}"
+                    restrictions.append(
+                        Restriction(cause, "install iptables where the cluster runs")
+                    )
+            if backend == "nft":
+                chains = [each for each in chains if not each.is_iptables]
+        for (_, table), group in groupby(chains, lambda each: (each.family, each.table)):
+            if table == FIREWALLD:
+                restrictions += self._apply_firewalld(desired)
+            elif not table.startswith(FIREWALLD):
+                restrictions += self._apply_nftables([*group], desired)
+        if not any(each.table.startswith(FIREWALLD) for each in chains):
+            self._set_guard(())
+        return restrictions
+
+    def remove(self) -> None:
+        """Delete all our rules. Raises OSError."""
+        if failures := self.apply(()):
+            raise OSError("; ".join(each.cause for each in failures))
+
+    def _apply_iptables(
+        self, backend: str, listing: Sequence[str], desired: Sequence[Opening]
+    ) -> Iterator[Restriction]:
+        if desired and (restriction := self._kill_switch(backend, listing)):
+            yield restriction
+        for chain in (*openings.HOOKS, "DOCKER", "DOCKER-USER"):
+            if commands := openings.iptables_changes(listing, chain, self._pods, desired):
+                script = "\n".join(("*filter", *commands, "COMMIT\n"))
+                try:
+                    _run(f"{_iptables_program(backend)}-restore", "-w", "--noflush", stdin=script)
+                    log.info("changed iptables rules", chain=chain)
+                except OSError as error:
+                    flags = {"INPUT": "i", "FORWARD": "io"}.get(chain, "o")
+                    rules = [f"{chain} -{x} {self._bridge or ANY_BRIDGE} -j ACCEPT" for x in flags]
+                    if not desired or any(f"-A {each}" not in listing for each in rules):
+                        fix = " && ".join(f"sudo iptables-{backend} -I {each}" for each in rules)
+                        yield Restriction(f"cannot change the iptables chain {chain}: {error}", fix)
+
+    def _kill_switch(self, backend: str, listing: Sequence[str]) -> Restriction | None:
+        """Return the restriction if a kill switch leaves pods no way out."""
+        denies = openings.kill_switch(listing)
+        if openings.ANY_INTERFACE not in denies or not all(denies.values()):
+            return None
+        if openings.allows_egress(listing, self._pods, self._bridge):
+            return None
+        chain = openings.egress_chain(listing, self._bridge)
+        fix = f"sudo iptables-{backend} -I {chain} -i {self._bridge or ANY_BRIDGE} -j ACCEPT"
+        if chain == "FORWARD" and "-N ufw-user-forward" in listing:
+            fix = f"sudo ufw route allow from {self._pods}"
+        cause = "iptables denies the host's outgoing connections, so pods cannot reach the outside"
+        return Restriction(cause, fix)
+
+    def _apply_nftables(
+        self, chains: Sequence[Chain], desired: Sequence[Opening]
+    ) -> Iterator[Restriction]:
+        first, denying = chains[0], [each for each in chains if each.denies]
+        script = "; ".join(openings.manual_rules(denying, self._bridge))
+        cause, fix = "", f"sudo nft {shlex.quote(script)}"
+        is_kill_switch = any(each.hook == nft.OUTPUT for each in denying)
+        if is_kill_switch and desired:  # pods must not bypass the host's own egress restrictions
+            cause = "is left unchanged because it also restricts the host's own connections"
+        allowed = () if is_kill_switch else desired
+        changes = [
+            x for chain in chains for x in openings.nftables_changes(chain, self._pods, allowed)
+        ]
+        if changes:
+            try:
+                self._nftables.commit(changes, first.family)
+                log.info("changed nftables rules", table=first.table_name)
+            except OSError as error:
+                if not desired:
+                    raise
+                cause = f"cannot be changed ({error.strerror})"
+                if isinstance(error, PermissionError):
+                    cause = "can be changed only by the program that owns it"
+                    fix = f"add these rules to that program's configuration: {script}"
+        patterns = (self._pods_in_rule, (self._bridge or ANY_BRIDGE[:-1]).encode())
+        if cause and not any(self._nftables.mentions(first.family, first.table, *patterns)):
+            name = f"the nftables table {first.table_name}"
+            yield Restriction(f"{name} drops the packets of pods, and {cause}", fix)
+
+    def _apply_firewalld(self, desired: Sequence[Opening]) -> Iterator[Restriction]:
+        """Put the bridge into the zone `trusted`; firewalld's table is closed to other programs.
+
+        As a pattern, the name does not conflict with the zone that Docker gives its bridges.
+        """
+        name = (self._bridge or ANY_BRIDGE[:-1]).encode()
+        patterns = (
+            nft.encode({1: each}) for each in (name, name.ljust(INTERFACE_NAME_BYTES, b"\0"))
+        )
+        is_trusted, *has_zone = self._nftables.mentions(
+            nft.INET, FIREWALLD, *patterns, self._pods_in_rule
+        )
+        should_open = bool(desired) and not any(has_zone)
+        try:
+            self._set_guard(desired if should_open else ())
+            if (should_open and not is_trusted) or (is_trusted and not desired):
+                option = f"--{'add' if desired else 'remove'}-interface={name.decode()}+"
+                _run("firewall-cmd", "--zone=trusted", option)
+                log.info("changed firewalld's zone trusted", option=option)
+        except OSError as error:
+            fix = f"sudo firewall-cmd --permanent --zone=trusted --add-source={self._pods}"
+            cause = f"cannot change firewalld's zone for the packets of pods: {error}"
+            yield Restriction(cause, f"{fix} && sudo firewall-cmd --reload")
+
+    def _set_guard(self, desired: Sequence[Opening]) -> None:
+        exists = self._nftables.has_table(self._guard)
+        if desired and not (exists and desired == self._guarded):
+            self._nftables.commit(openings.guard(self._guard, self._pods, desired))
+        elif exists and not desired:
+            self._nftables.remove(self._guard)
+        self._guarded = desired
+
+
+def active() -> list[str]:
+    """Return the names of the firewalls that deny by default. Raises PermissionError."""
+    chains, names = filter_chains(), []
+    if "legacy" in _backends(chains) and any(x.endswith(" DROP") for x in _iptables("legacy")):
+        names.append("iptables-legacy")
+    for chain in (each for each in chains if each.denies):
+        if chain.is_iptables:
+            is_ufw = any(b"ufw-before-" in each.expressions for each in chain.rules)
+            names.append("ufw" if is_ufw else "iptables")
+        else:
+            is_firewalld = chain.table.startswith(FIREWALLD)
+            names.append(FIREWALLD if is_firewalld else f"nftables table {chain.table_name}")
+    return sorted(set(names))
+
+
+def remove_unused_iptables() -> None:
+    """Delete the table that iptables created for a FORWARD rule, if nothing else is in it."""
+    table: nft.Attributes = {1: "filter"}
+    chain = (nft.DELETE_CHAIN, nft.IF_EMPTY, table | {3: "FORWARD"})
+    try:
+        if Chain(nft.IPV4, "filter", "FORWARD", nft.FORWARD, False, ()) in filter_chains():
+            Nftables().commit([chain, (nft.DELETE_TABLE, nft.IF_EMPTY, table)])
+    except OSError as error:  # EBUSY: it has other chains
+        log.debug("the table ip filter stays", error=str(error))
+
+
+def filter_chains() -> list[Chain]:
+    """Return the host's base chains; none if the kernel lacks nftables. Raises OSError."""
+    try:
+        return Nftables().filter_chains()
+    except OSError as error:
+        if error.errno not in NO_NFTABLES:
+            raise
+        return []
+
+
+def modprobe(*arguments: str) -> None:
+    """Run modprobe, which may not be on the PATH. Raises OSError."""
+    _run("modprobe", *arguments)
+
+
+def _backends(chains: Sequence[Chain]) -> Iterator[str]:
+    """Yield the variants of iptables that have a filter table."""
+    with suppress(FileNotFoundError, PermissionError):  # no such module, or a user namespace
+        if "filter" in LEGACY_TABLES.read_text().split():
+            yield "legacy"
+    if any(each.is_iptables for each in chains):
+        yield "nft"
+
+
+def _iptables(backend: str) -> list[str]:
+    return _run(_iptables_program(backend), "-w", "-S").splitlines()
+
+
+def _iptables_program(backend: str) -> str:
+    return f"iptables-{backend}" if _find(f"iptables-{backend}") else "iptables"
+
+
+def _find(program: str) -> str | None:
+    return shutil.which(program, path=os.pathsep.join((*os.get_exec_path(), "/usr/sbin", "/sbin")))
+
+
+def _run(program: str, *arguments: str, stdin: str = "") -> str:
+    """Run a program and return its stdout. Raises OSError."""
+    if (path := _find(program)) is None:
+        raise OSError(f"{program} is not installed")
+    try:
+        result = subprocess.run(
+            [path, *arguments],
+            input=stdin,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=PROGRAM_TIMEOUT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        raise OSError(f"{program} did not finish within {PROGRAM_TIMEOUT_S:.0f} s") from error
+    if result.returncode:
+        raise OSError(f"{program}: {' '.join(result.stderr.split()).removesuffix('.')}")
+    return result.stdout

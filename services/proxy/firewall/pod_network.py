@@ -1,0 +1,206 @@
+"""Maintains the host's firewall rules for the pod network; `core.firewall` builds them.
+
+Like the routes, the tables outlive the process, so pods stay connected while it restarts.
+"""
+
+import asyncio
+import json
+import os
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+from pybernetes.linux.files import replace_file
+from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FILTER, Restriction
+from pybernetes.transport.tasks import TaskGroup
+
+from ..config import Config, cluster_networks, has_host_bridge, protected_networks
+from ..core import firewall, nft, openings
+from .host_firewall import HostFirewall, modprobe
+from .nftables import Nftables, foreign_change
+
+CHECK_S: Final = 30.0
+"""The interval for polling state that sends no notifications, and for retries."""
+PAUSE_S: Final = 0.1
+"""The delay after a host firewall change, to batch the changes of a reload."""
+BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
+FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
+CLOSE_WAIT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
+CLOSE_WAIT_S: Final = 3600
+"""The conntrack CLOSE_WAIT timeout, as in kube-proxy.
+
+By default, a half-closed connection expires after a minute.
+"""
+
+log = get_logger("firewall")
+
+
+class Firewall:
+    """The host's rules for one cluster. A rootless cluster has none."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        self._pods = IPv4Network(config.cluster_cidr)
+        self._exempt = tuple(map(IPv4Network, config.no_masquerade))
+        self._nftables = Nftables()
+        self._extra_networks: frozenset[IPv4Network] = frozenset()
+        self._host = HostFirewall(self._pods, config.local_bridge)
+        self._changed = asyncio.Event()
+        self.opened = asyncio.Event()
+        """Set after the first attempt to add the cluster's allow rules to the host firewall."""
+
+    async def run(self) -> None:
+        """Install the rules, and restore them when they are deleted, until cancelled."""
+        if has_host_bridge(self._config) or (self._config.rootless_network and os.geteuid() == 0):
+            await asyncio.to_thread(_load_bridge_filter)
+        async with TaskGroup() as tasks:
+            if protected_networks(self._config):
+                table = firewall.isolation_table(self._config.local_bridge)
+                consequence = "other machines with a route can reach pods and Services"
+                tasks.create_task(
+                    _maintain_table(self._nftables, table, self._isolation, consequence)
+                )
+            if has_host_bridge(self._config):
+                consequence = "pods cannot reach other machines, and backends do not see client IPs"
+                table = firewall.nat_table(self._pods)
+                tasks.create_task(_maintain_table(self._nftables, table, self._nat, consequence))
+                tasks.create_task(self._watch_host())
+                tasks.create_task(self._maintain_openings())
+                tasks.create_task(_maintain_sysctls())
+            else:
+                self.opened.set()
+
+    def protect(self, networks: Iterable[IPv4Network]) -> None:
+        """Isolate these networks like the first Service network. Blocks. Raises OSError."""
+        extra_networks = frozenset(networks)
+        if extra_networks != self._extra_networks:
+            self._extra_networks = extra_networks
+            self._changed.set()
+            if protected_networks(self._config):
+                self._nftables.commit(self._isolation())
+
+    def remove(self) -> None:
+        """Delete the rules. Forwarding stays on: others may rely on it by now. Raises OSError."""
+        if protected_networks(self._config):
+            self._nftables.remove(firewall.isolation_table(self._config.local_bridge))
+        if has_host_bridge(self._config):
+            self._nftables.remove(firewall.nat_table(self._pods))
+            self._report([])
+            self._host.remove()
+
+    def _isolation(self) -> list[nft.Message]:
+        networks = (*protected_networks(self._config), *sorted(self._extra_networks))
+        return firewall.isolation(self._config.local_bridge, networks)
+
+    def _nat(self) -> list[nft.Message]:
+        services, _, load_balancers = cluster_networks(self._config)
+        # A worker routes the addresses of gateways to another machine.
+        exempt = (*self._exempt, services, *([load_balancers] if load_balancers else ()))
+        return firewall.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
+
+    async def _watch_host(self) -> None:
+        try:
+            with self._nftables.notifications() as events:
+                while True:
+                    await foreign_change(events)
+                    self._changed.set()
+        except OSError as error:
+            log.warning("cannot watch the host's firewall", error=str(error), check_s=CHECK_S)
+
+    async def _maintain_openings(self) -> None:
+        """Add the allow rules to the host firewall, and again after each change, until
+        cancelled.
+        """
+        services, pods, load_balancers = cluster_networks(self._config)
+        last_error, reported = "", None
+        while True:
+            self._changed.clear()
+            local = {services, load_balancers or services, *self._extra_networks}
+            desired = openings.required_openings(pods, sorted(local), self._config.local_bridge)
+            try:
+                restrictions = await asyncio.to_thread(self._host.apply, desired)
+                if restrictions != reported:
+                    self._report(restrictions)
+                last_error, reported = "", restrictions
+            except OSError as error:
+                if str(error) != last_error:
+                    log.error("the host's firewall may drop the packets of pods", error=str(error))
+                last_error = str(error)
+            self.opened.set()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_S):
+                    await self._changed.wait()
+            await asyncio.sleep(PAUSE_S)
+
+    def _report(self, restrictions: list[Restriction]) -> None:
+        for each in restrictions:
+            log.error(each.cause, fix=each.fix)
+        if (directory := self._config.data_dir) is None:
+            return
+        if restrictions:
+            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+            replace_file(
+                directory / FIREWALL_REPORT, json.dumps(restrictions).encode(), fsync=False
+            )
+        elif (directory / FIREWALL_REPORT).exists():
+            (directory / FIREWALL_REPORT).unlink()
+
+
+async def _maintain_table(
+    nftables: Nftables, table: str, messages: Callable[[], list[nft.Message]], consequence: str
+) -> None:
+    """Write a table now and whenever it is missing, until cancelled."""
+    last_error = ""
+    while True:
+        try:
+            nftables.commit(messages())
+            log.info("installed nftables table", table=table)
+            last_error = ""
+            await nftables.missing(table)
+        except OSError as error:
+            if str(error) != last_error:
+                hint = "this needs CAP_NET_ADMIN, and a kernel with nf_tables and NAT"
+                log.error(consequence, error=str(error), hint=hint)
+            last_error = str(error)
+            await asyncio.sleep(CHECK_S)
+
+
+async def _maintain_sysctls() -> None:
+    """Set the sysctls regularly, until cancelled: reloading a firewall may undo them."""
+    last_error = ""
+    while True:
+        try:
+            await asyncio.to_thread(_set_sysctls)
+            last_error = ""
+        except OSError as error:
+            if str(error) != last_error:
+                log.error("cannot set a sysctl for pod egress", error=str(error))
+            last_error = str(error)
+        await asyncio.sleep(CHECK_S)
+
+
+def is_bridge_filtered() -> bool:
+    """Return whether the kernel has br_netfilter, which shows pod-to-pod packets to our rules."""
+    return BRIDGE_SYSCTLS.exists()
+
+
+def _load_bridge_filter() -> None:
+    """Load br_netfilter, with filtering off by default: only our bridges enable it."""
+    if is_bridge_filtered():
+        return
+    try:
+        modprobe("br_netfilter")
+        for setting in BRIDGE_SYSCTLS.glob("bridge-nf-call-*"):
+            setting.write_text("0")
+    except OSError as error:
+        effect = "NetworkPolicies do not separate pods, and backends do not see client IPs"
+        log.warning(f"without br_netfilter, {effect}", error=str(error), fix=NO_BRIDGE_FILTER.fix)
+
+
+def _set_sysctls() -> None:
+    for path, minimum in ((FORWARDING, 1), (CLOSE_WAIT, CLOSE_WAIT_S)):
+        if int(path.read_text()) < minimum:
+            path.write_text(str(minimum))

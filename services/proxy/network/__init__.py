@@ -1,0 +1,1 @@
+"""The kernel's routes: Service addresses to the proxy, and pod addresses to other machines."""

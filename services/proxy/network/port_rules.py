@@ -1,0 +1,132 @@
+"""Routes one port of a non-local address to the proxy's listener.
+
+Making the address local would let any user who can create a Service cut the host off from it, and
+have the host answer ARP for it. A policy routing rule takes only the Service's port, as
+kube-proxy's rules do:
+
+    ip rule add to ADDRESS ipproto tcp dport PORT lookup TABLE
+    ip route add local default dev lo src FIRST_SERVICE_IP table TABLE
+
+TABLE is the cluster's Service network as a number, which also identifies the rules after a crash.
+Source: linux/fib_rules.h.
+"""
+
+import errno
+import socket
+import struct
+from collections.abc import Mapping
+from contextlib import suppress
+from ipaddress import IPv4Network
+from typing import Final
+
+from pybernetes.linux import netlink
+from pybernetes.linux.netlink import (
+    RTA_TABLE,
+    RTMSG,
+    Netlink,
+    attribute,
+    attributes_in,
+    number_attribute,
+    number_in,
+)
+
+from ..core.table import TCP, UDP, Front
+
+RULES_MAX: Final = 1_024
+"""Maximum number of rules: the kernel scans them linearly on every route lookup."""
+PRIORITY: Final = 100
+"""The rule priority: after the local routing table, and before the rules of VPNs."""
+
+RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE = 32, 33, 34
+FRA_DST, FRA_PRIORITY, FRA_TABLE, FRA_IP_PROTO, FRA_DPORT_RANGE = 1, 6, 15, 22, 24
+FR_ACT_TO_TBL, RTA_PREFSRC = 1, 7
+PORT_RANGE: Final = struct.Struct("=HH")
+IP_PROTOCOLS: Final = {TCP: bytes([socket.IPPROTO_TCP]), UDP: bytes([socket.IPPROTO_UDP])}
+
+
+def listed(kernel: Netlink) -> list[Mapping[int, bytes]]:
+    """Return the attributes of all rules. Raises OSError."""
+    try:
+        return [attributes_in(each[RTMSG.size :]) for each in kernel.dump(RTM_GETRULE)]
+    except OSError as error:
+        if error.errno not in (errno.EOPNOTSUPP, errno.EAFNOSUPPORT):
+            raise
+        return []  # a kernel without policy routing
+
+
+class PortRules:
+    """The rules of one cluster. All methods block briefly, and raise OSError."""
+
+    def __init__(self, services: IPv4Network) -> None:
+        self._services = services
+        self._table = int(services.network_address)
+        self._fronts: set[Front] = set()
+
+    def add(self, front: Front, listener: socket.socket) -> None:
+        """Route a frontend's packets to the socket that is bound to it."""
+        if len(self._fronts) >= RULES_MAX:
+            raise OSError(errno.ENOSPC, f"{RULES_MAX} ports are intercepted already")
+        listener.setsockopt(socket.IPPROTO_IP, socket.IP_TRANSPARENT, 1)
+        with Netlink() as kernel:
+            self._install(kernel, front)
+        self._fronts.add(front)
+
+    def restore(self) -> None:
+        """Reinstall rules that another program, such as systemd-networkd, has deleted."""
+        with Netlink() as kernel:
+            for front in self._fronts - self._installed(kernel):
+                self._install(kernel, front)
+
+    def discard(self, front: Front) -> None:
+        """Undo `add`, if it was called."""
+        if front in self._fronts:
+            self._fronts.remove(front)
+            with Netlink() as kernel, suppress(FileNotFoundError):
+                kernel.change(RTM_DELRULE, 0, self._rule(front))
+
+    def sweep(self) -> None:
+        """Remove stale rules left by an earlier process."""
+        with Netlink() as kernel:
+            for front in self._installed(kernel) - self._fronts:
+                kernel.change(RTM_DELRULE, 0, self._rule(front))
+            if not self._fronts and self._has_route(kernel):
+                kernel.change(netlink.RTM_DELROUTE, 0, self._route(kernel))
+
+    def _install(self, kernel: Netlink, front: Front) -> None:
+        flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
+        kernel.change(netlink.RTM_NEWROUTE, flags, self._route(kernel))
+        with suppress(FileExistsError):
+            kernel.change(RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, self._rule(front))
+
+    def _has_route(self, kernel: Netlink) -> bool:
+        routes = (attributes_in(each[RTMSG.size :]) for each in kernel.dump(netlink.RTM_GETROUTE))
+        return any(number_in(each, RTA_TABLE) == self._table for each in routes)
+
+    def _installed(self, kernel: Netlink) -> set[Front]:
+        protocols = {number: name for name, number in IP_PROTOCOLS.items()}
+        fronts = set()
+        for rule in listed(kernel):
+            protocol = protocols.get(rule.get(FRA_IP_PROTO, b""))
+            if protocol and number_in(rule, FRA_TABLE) == self._table:
+                port, _ = PORT_RANGE.unpack(rule[FRA_DPORT_RANGE])
+                fronts.add(Front(socket.inet_ntoa(rule[FRA_DST]), port, protocol))
+        return fronts
+
+    def _rule(self, front: Front) -> bytes:
+        return (
+            RTMSG.pack(socket.AF_INET, 32, 0, 0, 0, 0, 0, FR_ACT_TO_TBL, 0)
+            + attribute(FRA_DST, socket.inet_aton(front.address))
+            + attribute(FRA_IP_PROTO, IP_PROTOCOLS[front.protocol])
+            + attribute(FRA_DPORT_RANGE, PORT_RANGE.pack(front.port, front.port))
+            + number_attribute(FRA_PRIORITY, PRIORITY)
+            + number_attribute(FRA_TABLE, self._table)
+        )
+
+    def _route(self, kernel: Netlink) -> bytes:
+        kind = (netlink.RTPROT_OURS, netlink.RT_SCOPE_HOST, netlink.RTN_LOCAL)
+        return (
+            RTMSG.pack(socket.AF_INET, 0, 0, 0, 0, *kind, 0)
+            + number_attribute(netlink.RTA_OIF, kernel.index("lo") or 0)
+            + number_attribute(RTA_TABLE, self._table)
+            + attribute(RTA_PREFSRC, self._services[1].packed)
+        )

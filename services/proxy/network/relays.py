@@ -1,0 +1,70 @@
+"""Finds the Ingress and Gateway addresses that a worker routes to a control-plane machine.
+
+A worker's proxy may not read Secrets, so it cannot serve them. The packets are routed unchanged,
+which keeps the client's address. The EndpointSlice of the API servers names the live machines.
+"""
+
+from collections.abc import Callable, Collection, Iterable
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.client.informer import Informers
+from pybernetes.client.kinds import key_of
+from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
+
+from ..config import Config, cluster_networks, serves_ingress
+from ..core import machines
+from ..core.endpoints import is_ready
+from ..core.machines import Path
+from ..core.service_routes import PROXY_NAME_LABEL
+
+API_SERVERS: Final = ("default", "kubernetes")
+
+
+class GatewayRelay:
+    """Watches the gateways' Services and the API server endpoints, unless this proxy is a
+    gateway.
+    """
+
+    def __init__(self, config: Config, informers: Informers, changed: Callable[[], None]) -> None:
+        self._networks = cluster_networks(config)
+        self._changed = changed
+        self._services = informers.of(Service)
+        self._slices = informers.of(EndpointSlice)
+        self._addresses: dict[tuple[str, str], list[IPv4Address]] = {}
+        if not serves_ingress(config):
+            self._services.add_handler(self._service_changed)
+            self._slices.add_handler(self._slice_changed)
+
+    async def synced(self) -> None:
+        """Wait until the caches that `routes` reads have synced."""
+        await self._services.synced.wait()
+        await self._slices.synced.wait()
+
+    def routes(
+        self, paths: Iterable[Path], local_addresses: Collection[IPv4Address]
+    ) -> dict[IPv4Network, Path]:
+        """Return the route of each address."""
+        endpoint_slice = self._slices.get(*API_SERVERS)
+        if not self._addresses or endpoint_slice is None or endpoint_slice.address_type != "IPv4":
+            return {}
+        ready = (each for each in endpoint_slice.endpoints if is_ready(each.conditions))
+        servers = {IPv4Address(address) for each in ready for address in each.addresses}
+        addresses = (address for each in self._addresses.values() for address in each)
+        return dict(machines.relays(addresses, servers, paths, local_addresses))
+
+    def _service_changed(self, old: Service | None, new: Service | None) -> None:
+        if old is not None and self._addresses.pop(key_of(old), None) is not None:
+            self._changed()
+        if new is not None and new.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME:
+            texts = (new.spec.cluster_ip, *(each.ip for each in new.status.load_balancer.ingress))
+            ips = (IPv4Address(each) for each in texts if "." in each and ":" not in each)
+            networks = (self._networks.services, self._networks.load_balancers or ())
+            self._addresses[key_of(new)] = [x for x in ips if any(x in each for each in networks)]
+            self._changed()
+
+    def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
+        if self._addresses and any(each and key_of(each) == API_SERVERS for each in (old, new)):
+            self._changed()

@@ -1,0 +1,90 @@
+"""The cluster's VXLAN device, with static forwarding and neighbor entries for its peers.
+
+A machine's MAC address follows from its IP address, so nothing is learned, flooded or stored.
+Source: linux/if_link.h, linux/neighbour.h.
+"""
+
+import socket
+import struct
+from collections.abc import Collection
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from typing import Final
+
+from pybernetes.linux import netlink
+from pybernetes.linux.netlink import Netlink, attribute, attributes_in
+from pybernetes.linux.underlay import VXLAN_OVERHEAD_BYTES, underlay_of
+
+from ..core import firewall
+from ..core.machines import TunnelEnd
+
+IFLA_VXLAN_ID, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT = 1, 4, 7, 15
+RTM_NEWNEIGH, RTM_DELNEIGH, RTM_GETNEIGH = 28, 29, 30
+NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF = 1, 2, 0x80, 2
+NDMSG: Final = struct.Struct("=BxxxiHBB")
+"""The ndmsg header: family, index, state, flags, type."""
+FAMILIES: Final = (socket.AF_BRIDGE, socket.AF_INET)
+"""The address families of the forwarding database (FDB) and the neighbor table."""
+MAC_PREFIX: Final = b"\x0a\x59"
+"""A locally administered MAC address prefix."""
+
+
+def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) -> int:
+    """Create or correct the device, and return its index. Blocks. Raises OSError.
+
+    Outer packets lack the DF bit, so a router with a smaller MTU fragments them and needs no ICMP.
+    """
+    name, address = firewall.tunnel_device(pods), IPv4Interface(end.inner)
+    settings = {
+        IFLA_VXLAN_ID: struct.pack("=I", firewall.tunnel_id(pods)),
+        IFLA_VXLAN_LOCAL: end.outer.packed,
+        IFLA_VXLAN_LEARNING: b"\0",
+        IFLA_VXLAN_PORT: port.to_bytes(2),
+    }
+    index = links.index(name)
+    if index is not None and not settings.items() <= links.link_settings(index).items():
+        links.remove_link(index)
+        index = None
+    if index is None:
+        links.add_link(name, _mac(end.outer), "vxlan", settings)
+        index = socket.if_nametoindex(name)
+        links.omit_ipv6_address(index)
+    links.set_mtu(index, underlay_of(links, end.outer).mtu_bytes - VXLAN_OVERHEAD_BYTES)
+    for each in set(links.addresses(index)) - {address}:
+        links.remove_address(index, each)
+    with suppress(FileExistsError):
+        links.add_address(index, address)
+    links.set_up(index)
+    return index
+
+
+def set_peers(links: Netlink, index: int, peers: Collection[IPv4Address]) -> None:
+    """Sync the device's forwarding and neighbor entries with `peers`. Blocks. Raises OSError."""
+    desired = {(each.packed, _mac(each)) for each in peers}
+    for family in FAMILIES:
+        current = _entries(links, family, index)
+        for entry in current - desired:
+            links.change(RTM_DELNEIGH, 0, _entry(family, index, *entry))
+        for entry in desired - current:
+            flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
+            links.change(RTM_NEWNEIGH, flags, _entry(family, index, *entry))
+
+
+def _entries(links: Netlink, family: int, index: int) -> set[tuple[bytes, bytes]]:
+    entries = set()
+    for message in links.dump(RTM_GETNEIGH, family):
+        _, link_index, state, _, _ = NDMSG.unpack_from(message)
+        if link_index == index and state & NUD_PERMANENT:
+            attributes = attributes_in(message[NDMSG.size :])
+            entries.add((attributes[NDA_DST], attributes[NDA_LLADDR]))
+    return entries
+
+
+def _entry(family: int, index: int, address: bytes, mac: bytes) -> bytes:
+    flags = NTF_SELF if family == socket.AF_BRIDGE else 0
+    head = NDMSG.pack(family, index, NUD_PERMANENT, flags, 0)
+    return head + attribute(NDA_DST, address) + attribute(NDA_LLADDR, mac)
+
+
+def _mac(machine: IPv4Address) -> bytes:
+    return MAC_PREFIX + machine.packed

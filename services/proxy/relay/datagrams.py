@@ -1,0 +1,170 @@
+"""UDP proxying: each client gets its own socket to its backend, until an idle timeout.
+
+Each such pairing is a flow. A datagram that a socket cannot take immediately is dropped.
+"""
+
+import asyncio
+import socket
+from collections import OrderedDict
+from collections.abc import Iterator
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+
+from ..core.balancer import Balancer, Load
+from ..core.outliers import Outliers
+from ..core.table import UDP, Backend
+from .sockets import HOST, Network, connected_datagram_socket
+
+IDLE_S: Final = 120.0
+"""An idle flow is closed after this long, and its client may then get another backend."""
+SWEEP_S: Final = 10.0
+FLOWS_MAX: Final = 8_192
+"""Each flow uses a descriptor; beyond this limit the least recently used one is closed."""
+DATAGRAMS_MAX: Final = 64
+"""Datagrams read from one socket per callback, for fairness."""
+DATAGRAM_BYTES_MAX: Final = 65_535
+
+Address = tuple[str, int]
+
+log = get_logger("datagrams")
+
+
+class _Flow:
+    """One client's flow through one frontend."""
+
+    __slots__ = ("backend", "client", "front", "sock", "used_s")
+
+    def __init__(
+        self, front: socket.socket, client: Address, sock: socket.socket, backend: Backend
+    ) -> None:
+        self.front, self.client, self.sock, self.backend = front, client, sock, backend
+        self.used_s = 0.0
+
+
+class Datagrams:
+    """Carries datagrams between clients and backends."""
+
+    def __init__(self, load: Load, outliers: Outliers, network: Network = HOST) -> None:
+        self._network = network
+        self._loop = asyncio.get_running_loop()
+        self._load = load
+        self._outliers = outliers
+        self._fronts: dict[socket.socket, Balancer] = {}
+        self._flows: OrderedDict[tuple[socket.socket, Address], _Flow] = OrderedDict()
+        """The active flows, in LRU order."""
+        self._sweep: asyncio.TimerHandle | None = None
+
+    def open(self, sock: socket.socket, balancer: Balancer) -> None:
+        """Take ownership of a bound, non-blocking socket and serve it."""
+        self._fronts[sock] = balancer
+        self._loop.add_reader(sock, self._from_clients, sock)
+
+    def close(self, sock: socket.socket) -> None:
+        """Close a frontend socket and its flows."""
+        self._loop.remove_reader(sock)
+        del self._fronts[sock]
+        for flow in [each for each in self._flows.values() if each.front is sock]:
+            self._close_flow(flow)
+        sock.close()
+
+    def stop_receiving(self) -> None:
+        """Read nothing more from clients; responses are still sent."""
+        for sock in self._fronts:
+            self._loop.remove_reader(sock)
+
+    def stop(self) -> None:
+        """Close all sockets."""
+        for sock in list(self._fronts):
+            self.close(sock)
+        if self._sweep is not None:
+            self._sweep.cancel()
+
+    def balancers(self) -> Iterator[Balancer]:
+        """Yield the balancer of each flow."""
+        return (self._fronts[front] for front, _ in self._flows)
+
+    def _from_clients(self, front: socket.socket) -> None:
+        for _ in range(DATAGRAMS_MAX):
+            try:
+                data, client = front.recvfrom(DATAGRAM_BYTES_MAX)
+            except BlockingIOError:
+                return
+            except OSError as error:  # an ICMP error for an earlier response
+                log.debug("client is unreachable", error=str(error))
+                continue
+            flow = self._flow(front, client)
+            if flow is None:
+                continue
+            try:
+                flow.sock.send(data)
+            except BlockingIOError:
+                continue
+            except OSError:
+                self._refused(flow)
+
+    def _from_backend(self, flow: _Flow) -> None:
+        self._touch(flow)
+        for _ in range(DATAGRAMS_MAX):
+            try:
+                data = flow.sock.recv(DATAGRAM_BYTES_MAX)
+            except BlockingIOError:
+                return
+            except OSError:
+                self._refused(flow)
+                return
+            self._outliers.record_success(flow.backend)
+            try:
+                flow.front.sendto(data, flow.client)
+            except OSError as error:
+                log.debug("response dropped", error=str(error))
+
+    def _refused(self, flow: _Flow) -> None:
+        """Eject a backend that refused a datagram; the client's next one picks a new backend."""
+        self._outliers.record_failure(flow.backend, self._loop.time())
+        self._close_flow(flow)
+
+    def _flow(self, front: socket.socket, client: Address) -> _Flow | None:
+        """Return a client's flow, creating it if needed; None if no backend is available."""
+        balancer = self._fronts[front]
+        flow = self._flows.get((front, client))
+        if flow is not None:
+            if balancer.has(flow.backend):
+                self._touch(flow)
+                return flow
+            self._close_flow(flow)
+        backend = self._network.pick(balancer, client[0], self._loop.time(), protocol=UDP)
+        if backend is None:
+            return None
+        if len(self._flows) >= FLOWS_MAX:
+            self._close_flow(next(iter(self._flows.values())))
+        try:
+            sock = connected_datagram_socket(self._network, backend, client[0])
+        except OSError as error:
+            log.warning("cannot reach a backend", backend=backend, error=str(error))
+            return None
+        flow = self._flows[front, client] = _Flow(front, client, sock, backend)
+        self._load.opened(backend)
+        self._loop.add_reader(sock, self._from_backend, flow)
+        self._touch(flow)
+        return flow
+
+    def _touch(self, flow: _Flow) -> None:
+        flow.used_s = self._loop.time()
+        self._flows.move_to_end((flow.front, flow.client))
+        if self._sweep is None:
+            self._sweep = self._loop.call_later(SWEEP_S, self._close_idle_flows)
+
+    def _close_idle_flows(self) -> None:
+        self._sweep = None
+        until_s = self._loop.time() - IDLE_S
+        while self._flows and next(iter(self._flows.values())).used_s <= until_s:
+            self._close_flow(next(iter(self._flows.values())))
+        if self._flows:
+            self._sweep = self._loop.call_later(SWEEP_S, self._close_idle_flows)
+
+    def _close_flow(self, flow: _Flow) -> None:
+        del self._flows[flow.front, flow.client]
+        self._loop.remove_reader(flow.sock)
+        flow.sock.close()
+        self._load.closed(flow.backend)

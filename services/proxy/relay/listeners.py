@@ -1,0 +1,219 @@
+"""Opens and closes listening sockets to match the routing table.
+
+The table is the desired state and the sockets are the actual state. A frontend that cannot be bound
+(its port is in use) is reported once and retried until it succeeds or leaves the table.
+"""
+
+import asyncio
+import errno
+import random
+import socket
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from itertools import chain
+from typing import TYPE_CHECKING
+
+from pybernetes.component.logs import get_logger
+
+from ..core.balancer import Balancer, Load
+from ..core.outliers import Outliers
+from ..core.table import UDP, Backend, Front, Origin, Route
+from ..network.port_rules import PortRules
+from .datagrams import Datagrams
+from .engine import Engine
+from .sockets import Place, is_local_address
+
+if TYPE_CHECKING:
+    from .health_checks import HealthChecks
+
+RETRY_S = 1.0
+RECEIVE_BYTES = 1 << 20
+"""The receive buffer of a UDP socket, which queues datagrams while the event loop is busy."""
+
+Report = Callable[[Route, OSError], None]
+"""Called for a frontend that cannot be bound, once per distinct error."""
+
+log = get_logger("listeners")
+
+
+class Listeners:
+    """The listening sockets of each frontend that has backends."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        load: Load,
+        outliers: Outliers,
+        rng: random.Random,
+        report: Report,
+        rules: PortRules | None = None,
+    ) -> None:
+        """Without `rules`, only addresses of this machine can be served."""
+        self.routes: dict[Front, Route] = {}
+        """The routes being served."""
+        self.on_change: Callable[[Iterable[Front]], None] = lambda fronts: None
+        self.on_release: Callable[[Front], None] = lambda front: None
+        self._loop = asyncio.get_running_loop()
+        self._engine = engine
+        self._datagrams = Datagrams(load, outliers, engine.network)
+        self._load = load
+        self._outliers = outliers
+        self._rng = rng
+        self._report = report
+        self._rules = rules
+        self._health_checks: HealthChecks | None = None
+        self._backends: Counter[Backend] = Counter()
+        """How many routes have each backend."""
+        self._balancers: dict[Front, Balancer] = {}
+        self._sockets: dict[Front, dict[Place, Callable[[], None]]] = {}
+        """The close function of each socket."""
+        self._unbound: dict[Front, str] = {}
+        self._retry: asyncio.TimerHandle | None = None
+
+    @property
+    def unbound(self) -> frozenset[Front]:
+        """The frontends in the table that cannot be bound."""
+        return frozenset(self._unbound)
+
+    def error(self, front: Front) -> str:
+        """Return why a frontend cannot be bound; empty if it is served."""
+        return self._unbound.get(front, "")
+
+    def connections(self, fronts: Iterable[Front]) -> list[int]:
+        """Count the open connections or flows of each given frontend."""
+        counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
+        balancers = map(self._balancers.get, fronts)  # a frontend without backends has no balancer
+        return [0 if each is None else counts[each] for each in balancers]
+
+    def apply(self, changes: Mapping[Front, Route | None]) -> None:
+        """Apply route changes; None removes a route. Established connections stay open."""
+        for front, route in changes.items():
+            if front in self._balancers and _listener_of(route) != _listener_of(self.routes[front]):
+                self._close(front)
+            self._replace(front, route)
+        for front, route in changes.items():
+            if route is None or not route.needs_listener:
+                continue
+            if front in self._balancers:
+                self._balancers[front].swap(route)
+            else:
+                self._balancers[front] = Balancer(route, self._load, self._outliers, self._rng)
+                self._open(front)
+        self._outliers.retain(self._backends)
+        self._retry_later()
+        if changes:
+            self.on_change(changes)
+            log.info(
+                "table applied",
+                listeners=len(self._sockets),
+                unbound=len(self._unbound),
+                changes=len(changes),
+            )
+
+    def freeze(self) -> None:
+        """Stop retrying the frontends that could not be bound."""
+        self._unbound.clear()
+
+    async def drain_datagrams(self, grace_s: float) -> None:
+        """Stop receiving datagrams, for the successor proxy, but forward responses for `grace_s`
+        seconds.
+        """
+        self._datagrams.stop_receiving()
+        await asyncio.sleep(grace_s)
+        self.stop()
+
+    def stop(self) -> None:
+        """Stop retries, UDP flows and health checks. The engine owns the other sockets."""
+        self._datagrams.stop()
+        if self._health_checks is not None:
+            self._health_checks.stop()
+        if self._retry is not None:
+            self._retry.cancel()
+
+    def _replace(self, front: Front, route: Route | None) -> None:
+        old = self.routes.pop(front, None)
+        if route is not None:
+            self.routes[front] = route
+            self._backends.update(route.backends)
+        else:
+            self.on_release(front)
+        steering = self._engine.network.steering
+        if steering is not None and front.protocol != UDP and steering.covers(front.address):
+            is_refused = route is not None and not route.needs_listener
+            steering.set_refused(front.address, front.port, is_refused=is_refused)
+        for backend in () if old is None else old.backends:
+            self._backends[backend] -= 1
+            if not self._backends[backend]:
+                del self._backends[backend]
+
+    def _open(self, front: Front) -> None:
+        try:
+            for place in self._engine.network.places(front):
+                if place not in self._sockets.get(front, ()):
+                    self._listen(self.routes[front], place)
+        except OSError as error:
+            reason = error.strerror or str(error)
+            if self._unbound.get(front) != reason:
+                self._report(self.routes[front], error)
+            self._unbound[front] = reason
+            return
+        self._unbound.pop(front, None)
+
+    def _listen(self, route: Route, place: Place) -> None:
+        front = route.front
+        if front.protocol == UDP:
+            sock = self._engine.network.listen_for_datagrams(place, RECEIVE_BYTES)
+        else:
+            sock = self._engine.network.listen(place)
+        try:
+            self._intercept(route, sock)
+        except OSError:
+            sock.close()
+            raise
+        carrier: Datagrams | Engine | HealthChecks
+        if route.local_endpoints is None:
+            carrier = self._datagrams if front.protocol == UDP else self._engine
+            carrier.open(sock, self._balancers[front])
+        else:
+            from . import health_checks  # imported lazily: few clusters have a healthCheckNodePort
+
+            carrier = self._health_checks = self._health_checks or health_checks.HealthChecks()
+            carrier.open(sock, lambda: self.routes[front])
+        self._sockets.setdefault(front, {})[place] = partial(carrier.close, sock)
+
+    def _intercept(self, route: Route, sock: socket.socket) -> None:
+        """Redirect a route's packets to its socket. Raises OSError."""
+        if route.origin is Origin.CLUSTER or is_local_address(route.front.address):
+            return
+        if route.origin is Origin.HOST:
+            raise OSError(errno.EADDRNOTAVAIL, "this machine does not have the address")
+        if self._rules is None:
+            raise OSError(errno.EADDRNOTAVAIL, "without root, the address must be this machine's")
+        self._rules.add(route.front, sock)
+
+    def _close(self, front: Front) -> None:
+        del self._balancers[front]
+        self._unbound.pop(front, None)
+        for close in self._sockets.pop(front, {}).values():
+            close()
+        if self._rules is not None:
+            try:
+                self._rules.discard(front)
+            except OSError as error:
+                log.error("cannot remove a routing rule", front=str(front), error=str(error))
+
+    def _retry_later(self) -> None:
+        if self._unbound and self._retry is None:
+            self._retry = self._loop.call_later(RETRY_S, self._try_unbound)
+
+    def _try_unbound(self) -> None:
+        self._retry = None
+        for front in list(self._unbound):
+            self._open(front)
+        self._retry_later()
+
+
+def _listener_of(route: Route | None) -> object:
+    """Return a key that is equal for routes that can share their sockets."""
+    return route and (route.needs_listener, route.origin, route.local_endpoints is None)

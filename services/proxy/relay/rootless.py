@@ -1,0 +1,144 @@
+"""The proxy of a rootless cluster whose pods have their own network namespaces.
+
+It listens on cluster IPs twice, on the host and in the bridge's namespace, and connects to a
+backend from the namespace that has it. Nothing routes between the two. Instead, DNAT sends the TCP
+connections that pods open to nodes and other machines to the proxy, which reopens them from the
+host.
+"""
+
+import socket
+import struct
+from collections.abc import Collection
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+from pybernetes.linux.rootless_network import (
+    NODE_HOST_NUMBER,
+    SOCKETS_MAX,
+    RootlessNetwork,
+    port_on_host,
+)
+
+from ..core import firewall, nft
+from ..core.outliers import Outliers
+from ..core.table import LOOPBACK, Backend, Front
+from ..firewall.client_addresses import ClientAddresses
+from ..firewall.nftables import NETLINK_NETFILTER, Nftables
+from ..firewall.pod_network import is_bridge_filtered
+from .bound import Bound
+from .engine import Engine
+from .sockets import Network, Place
+
+TABLE: Final = "egress"
+EGRESS_PORT: Final = 15_001
+"""The egress relay's port on 127.0.0.1 in the bridge's namespace, where nothing else listens."""
+DNS_PORT: Final = 53
+SO_ORIGINAL_DST: Final = 80
+SOCKADDR_IN: Final = struct.Struct(">2xH4s8x")
+
+log = get_logger("rootless")
+
+
+class BothNetworks(Network):
+    """The host's network and the pod network."""
+
+    def __init__(self, rootless: RootlessNetwork, bound: Bound) -> None:
+        super().__init__(
+            ClientAddresses(rootless.pods, lambda ip: not _is_pod(rootless, ip)), bound
+        )
+        self.nftables: Nftables = Nftables(self._netfilter_socket)
+        self._rootless = rootless
+        self._spare: dict[int, list[socket.socket]] = {}
+
+    def socket_for(self, address: str, kind: int) -> socket.socket:
+        """Return a non-blocking socket in the namespace that has `address`. Raises OSError."""
+        if self._rootless.has(address):
+            return self._pod_network_socket(kind)
+        return super().socket_for(address, kind)
+
+    def places(self, front: Front) -> list[Place]:
+        """Return the addresses to listen on for a frontend."""
+        if IPv4Address(front.address) not in self._rootless.services:
+            return super().places(front)
+        on_host = super().places(front._replace(port=port_on_host(front.port)))
+        return [Place(front.address, front.port, self._pod_network_socket), *on_host]
+
+    def _netfilter_socket(self) -> socket.socket:
+        return self._rootless.sockets(socket.SOCK_RAW, 1, socket.AF_NETLINK, NETLINK_NETFILTER)[0]
+
+    def _pod_network_socket(self, kind: int) -> socket.socket:
+        # one request to the namespace holder fetches sockets for many connections
+        if not self._spare.get(kind):
+            self._spare[kind] = self._rootless.sockets(kind, SOCKETS_MAX)
+        return self._spare[kind].pop()
+
+    def relay_egress(
+        self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int
+    ) -> None:
+        """Relay the connections that leave the pod network; log an error if the kernel lacks
+        support.
+        """
+        dns = Backend(dns_address, dns_port) if dns_address else None
+        try:
+            listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket))
+            engine.open_transparent(listener, partial(_OriginalDestination, outliers))
+            self.nftables.commit(_table(self._rootless, dns))
+            if is_bridge_filtered():
+                self.nftables.commit(firewall.nat(self._rootless.pods, (), keeps_clients=True))
+        except OSError as error:
+            log.error(
+                "pods cannot reach nodes or other machines",
+                error=str(error),
+                hint="this needs a kernel with nf_tables and NAT",
+            )
+
+
+def _is_pod(rootless: RootlessNetwork, address: str) -> bool:
+    return rootless.has(address) and IPv4Address(address) in rootless.pods
+
+
+class _OriginalDestination:
+    """Chooses the address that a pod connected to, before DNAT."""
+
+    def __init__(self, outliers: Outliers, client: socket.socket) -> None:
+        self._outliers = outliers
+        self._client = client
+
+    def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
+        """Return the original destination on the first attempt, and None on a retry."""
+        if tried:
+            # drop the record: a pod may try any number of addresses
+            self._outliers.record_success(*tried)
+            return None
+        try:
+            raw = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)
+        except OSError:  # the connection has already closed
+            return None
+        port, address = SOCKADDR_IN.unpack(raw)
+        return Backend(socket.inet_ntoa(address), port)
+
+
+def _table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
+    """Return the DNAT table. Queries to other DNS servers go to ours, which forwards them."""
+    to_proxy = nft.protocol(socket.IPPROTO_TCP) + nft.dnat(IPv4Address(LOOPBACK), EGRESS_PORT)
+    node_mask = rootless.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
+    first_node = rootless.pods.network_address + NODE_HOST_NUMBER
+    rules = [
+        nft.destination()
+        + nft.masked(node_mask.packed)
+        + nft.compare(first_node.packed)
+        + to_proxy,
+        *(
+            nft.destination() + nft.within(each) + nft.verdict(nft.ACCEPT)
+            for each in (rootless.pods, rootless.services)
+        ),
+        to_proxy,
+    ]
+    if dns is not None:
+        is_dns = nft.destination_port() + nft.compare(DNS_PORT.to_bytes(2))
+        to_dns = nft.dnat(IPv4Address(dns.address), dns.port)
+        rules.append(nft.protocol(socket.IPPROTO_UDP) + is_dns + to_dns)
+    chain = nft.base_chain(TABLE, "prerouting", "nat", nft.PREROUTING, nft.PRIORITY_DNAT, rules)
+    return [*nft.empty_table(TABLE), *chain]

@@ -1,0 +1,225 @@
+"""Creates the proxy's sockets."""
+
+import socket
+from collections.abc import Callable, Collection
+from typing import NamedTuple, Protocol, cast
+
+from ..core.table import TCP, Backend, Front
+from ..firewall.client_addresses import ClientAddresses
+from ..firewall.nftables import Nftables
+from .bound import Bound, Key
+from .sides import Chooser
+
+BACKLOG = 4096
+"""The listen backlog; the kernel caps it at net.core.somaxconn."""
+
+IP_FREEBIND = 15
+"""linux/in.h: bind to an address that this host does not have yet."""
+
+
+Create = Callable[[int], socket.socket]
+"""Returns a non-blocking IPv4 socket of a type, in some network namespace."""
+
+Allows = Callable[[str, Backend, str, bool], bool]
+"""The NetworkPolicy check: takes the client IP, backend, protocol, and whether a gateway is in
+between.
+"""
+
+
+def host_socket(kind: int) -> socket.socket:
+    """Return a non-blocking socket in the proxy's own network namespace."""
+    return socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+
+
+class Place(NamedTuple):
+    """A listening address and port, and the network namespace to bind it in."""
+
+    address: str
+    port: int
+    create: Create = host_socket
+
+    def key(self, kind: int = socket.SOCK_STREAM) -> Key:
+        """Return the key that identifies the socket in a handover to the next proxy."""
+        return Key(int(kind), self.address, self.port, self.create is host_socket)
+
+
+class _Excluded(frozenset[Backend]):
+    """The set of tried backends, which also contains every backend that policy denies."""
+
+    allows: Callable[[Backend], bool]
+
+    def __contains__(self, backend: object) -> bool:
+        return super().__contains__(backend) or not self.allows(cast("Backend", backend))
+
+
+class _Steering(Protocol):
+    """Listens for Service addresses without binding their ports; see `steering.Steering`."""
+
+    def covers(self, address: str) -> bool: ...
+    def listen(self, address: str, port: int, sock: socket.socket | None) -> socket.socket: ...
+
+    def set_refused(self, address: str, port: int, *, is_refused: bool) -> None: ...
+
+
+class Network:
+    """Creates the proxy's sockets. This base class uses the proxy's own network namespace."""
+
+    def __init__(self, clients: ClientAddresses | None = None, bound: Bound | None = None) -> None:
+        self.clients = clients
+        """None where pods share the host's network."""
+        self.steering: _Steering | None = None
+        """The eBPF socket steering; set only if the proxy may load eBPF programs."""
+        self.allows: Allows | None = None
+        """The NetworkPolicy check; set only while the cluster has policies."""
+        self.nftables: Nftables | None = None if clients is None else Nftables()
+        """The ruleset of the namespace that has the pod bridge."""
+        self.bound = bound or Bound()
+
+    def pick(
+        self,
+        chooser: Chooser,
+        client_ip: str,
+        now_s: float,
+        tried: Collection[Backend] = (),
+        protocol: str = TCP,
+        *,
+        via_gateway: bool = False,
+    ) -> Backend | None:
+        """Pick among the backends that NetworkPolicies allow the client to reach."""
+        backend = chooser.pick(client_ip, now_s, tried)
+        allows = self.allows
+        if backend is None or allows is None or allows(client_ip, backend, protocol, via_gateway):
+            return backend
+        excluded = _Excluded({*tried, backend})
+        excluded.allows = lambda each: allows(client_ip, each, protocol, via_gateway)
+        return chooser.pick(client_ip, now_s, excluded)
+
+    def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
+        """Return a non-blocking socket to reach a backend for a client. Raises OSError."""
+        sock = self.socket_for(backend_ip, kind)
+        if self.clients is not None:
+            self.clients.preserve(sock, client_ip, backend_ip)
+        return sock
+
+    def socket_for(self, address: str, kind: int) -> socket.socket:
+        """Return a non-blocking socket that reaches `address`. Raises OSError."""
+        return host_socket(kind)
+
+    def listen(self, place: Place) -> socket.socket:
+        """Return a non-blocking TCP listener. Raises OSError."""
+
+        def make(inherited: socket.socket | None) -> socket.socket:
+            if self.steering is not None and self.steering.covers(place.address):
+                return self.steering.listen(place.address, place.port, inherited)
+            if inherited is not None and inherited.getsockname() == place[:2]:
+                return inherited
+            # the previous proxy used eBPF steering, but this one does not
+            if inherited is not None:
+                inherited.close()
+            return listening_socket(*place)
+
+        return self.bound.claim(place.key(), make)
+
+    def listen_directly(self, place: Place) -> socket.socket:
+        """Return a non-blocking TCP listener that holds its port. Raises OSError."""
+        return self.bound.claim(place.key(), lambda old: old or listening_socket(*place))
+
+    def listen_for_datagrams(self, place: Place, receive_bytes: int) -> socket.socket:
+        """Return a non-blocking UDP socket. Raises OSError."""
+        return self.bound.claim(
+            place.key(socket.SOCK_DGRAM),
+            lambda old: old or datagram_socket(*place, receive_bytes=receive_bytes),
+        )
+
+    def places(self, front: Front) -> list[Place]:
+        """Return the addresses to listen on for a frontend; pods connect to the first."""
+        return [Place(front.address, front.port)]
+
+
+HOST = Network()
+
+
+def listening_socket(address: str, port: int, create: Create = host_socket) -> socket.socket:
+    """Return a non-blocking TCP listener; its connections inherit the stream options.
+
+    The address may still be missing on this host. Raises OSError when the port is taken.
+    """
+    sock = create(socket.SOCK_STREAM)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        set_stream_options(sock)
+        sock.bind((address, port))
+        sock.listen(BACKLOG)
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def accept(listener: socket.socket) -> tuple[socket.socket, str]:
+    """Return a non-blocking connection and its client's IP. Raises OSError.
+
+    It has only the methods of the C base class, which is cheaper to create and close.
+    """
+    descriptor, address = listener._accept()  # type: ignore[attr-defined]
+    sock = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM, 0, descriptor)
+    sock.setblocking(False)
+    return cast("socket.socket", sock), address[0]
+
+
+def datagram_socket(
+    address: str, port: int, create: Create = host_socket, *, receive_bytes: int
+) -> socket.socket:
+    """Return a non-blocking UDP socket; like `listening_socket` otherwise."""
+    sock = create(socket.SOCK_DGRAM)
+    try:
+        sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
+        sock.bind((address, port))
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def connected_datagram_socket(network: Network, backend: Backend, client_ip: str) -> socket.socket:
+    """Return a non-blocking UDP socket connected to a backend. Raises OSError."""
+    sock = network.socket_to(backend.address, client_ip, socket.SOCK_DGRAM)
+    try:
+        sock.connect(backend)
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def is_local_address(address: str) -> bool:
+    """Return whether an address is local to this machine."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        try:
+            sock.bind((address, 0))
+        except OSError:
+            return False
+    return True
+
+
+def backend_socket(network: Network, address: str) -> socket.socket:
+    """Return a non-blocking TCP socket to connect with."""
+    sock = network.socket_for(address, socket.SOCK_STREAM)
+    set_stream_options(sock)
+    return sock
+
+
+def set_stream_options(sock: socket.socket) -> None:
+    """Enable TCP_NODELAY and TCP keepalive."""
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    keep_alive(sock)
+
+
+def keep_alive(sock: socket.socket) -> None:
+    """Enable TCP keepalive, to detect a dead peer within two minutes."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 4)

@@ -1,0 +1,293 @@
+"""Syncs the informer caches to the routing table and listeners, and to the DNS zone.
+
+Level-triggered: a change marks its Service, or the nodes, as dirty. A sync reads only the dirty
+objects from the caches, so its cost does not depend on the size of the cluster.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from pybernetes.api.core_v1 import Node, Service
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.client.informer import Informer, Informers
+from pybernetes.client.kinds import key_of
+from pybernetes.component.logs import get_logger
+from pybernetes.component.rpc.progress import Progress
+from pybernetes.rules import host_ports
+from pybernetes.rules.node_labels import SIMULATED, ZONE
+
+from ..core import host_address
+from ..core.compiler import SERVICE_NAME_LABEL, Compiler, Key
+from ..core.host_ports import NodeClaims
+from ..core.machines import external_ip, node_ip, nodes_with_valid_ip
+from ..core.nodes import NodeInfo
+from ..core.table import LOOPBACK, Refusal
+from ..core.zone import Zone
+from ..relay.listeners import Listeners
+from ..relay.sockets import is_local_address
+from . import snapshot
+from .snapshot import Entry, Observed, Update
+from .syncs import Syncs
+
+PAUSE_MIN_S = 0.02
+"""Minimum pause between syncs."""
+
+PAUSE_FACTOR = 4
+"""The pause is at least this multiple of the last sync's duration: at most 20 % of loop time."""
+
+MACHINES = f"!{SIMULATED}"
+"""Selects the real nodes; simulated ones receive no traffic."""
+
+SAVE_PAUSE_MIN_S = 0.1
+SAVE_PAUSE_FACTOR = 50
+"""The pause between table writes, as a multiple of the last write's duration."""
+SAVE_RETRY_S = 2.0
+"""The pause after a failed write; also the maximum pause."""
+
+HOSTS = Path("/etc/hosts")
+
+BY_SERVICE = "proxy-service"
+"""Index of EndpointSlices by namespace/name of their Service."""
+
+Refused = Callable[[Refusal], None]
+
+log = get_logger("follower")
+
+
+class Follower:
+    """Keeps the listeners and DNS in sync with the API server's last known state."""
+
+    def __init__(
+        self,
+        informers: Informers,
+        compiler: Compiler,
+        zone: Zone,
+        listeners: Listeners,
+        refused: Refused,
+        data_dir: Path | None,
+        progress: Progress,
+        syncs: Syncs,
+    ) -> None:
+        self.synced = asyncio.Event()
+        """Set once a table built from fully synced informers is being served."""
+        self._services: Informer[Service] = informers.of(Service)
+        self._slices: Informer[EndpointSlice] = informers.of(EndpointSlice)
+        self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
+        self._compiler = compiler
+        self._zone = zone
+        self._named_host = _named_host()
+        self._listeners = listeners
+        self._refused = refused
+        self._data_dir = data_dir
+        self._served: dict[Key, Entry] = {}
+        self._served_nodes = Observed()
+        self._synced_claims: list[NodeClaims] = []
+        """This machine's host ports at the last node sync, served or rejected."""
+        self._dirty: set[Key] = set()
+        self._are_nodes_dirty = True
+        self._unsaved: dict[Key, Entry] = {}
+        self._changed = asyncio.Event()
+        self._to_save = asyncio.Event()
+        self._syncs = syncs
+        self._slices.add_index(
+            BY_SERVICE, lambda endpoint_slice: map("/".join, _service_of(endpoint_slice))
+        )
+        self._services.add_handler(self._service_changed)
+        self._slices.add_handler(self._slice_changed)
+        self._nodes.add_handler(self._node_changed)
+        self._progress = progress
+        progress.add(self)
+
+    name = "table"
+
+    def left(self) -> Iterator[str]:
+        """Yield a description if there are changes that are not served yet."""
+        if self._changed.is_set() or not self.synced.is_set():
+            yield "of services and their endpoints"
+
+    def restore(self) -> None:
+        """Serve the saved table, if there is one. Blocks, as nothing is more urgent at startup."""
+        saved = None if self._data_dir is None else snapshot.load(self._data_dir)
+        if saved is not None:
+            self._serve(saved)
+            self._dirty.update(self._served)  # some may have been deleted since
+            log.info("serving the last known table", services=len(self._served))
+
+    async def run(self) -> None:
+        """Sync on every change, until cancelled."""
+        loop = asyncio.get_running_loop()
+        for informer in (self._services, self._slices, self._nodes):
+            await informer.synced.wait()
+        self._changed.set()
+        while True:
+            await self._changed.wait()
+            started_s = loop.time()
+            self.sync()
+            await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))
+
+    def sync(self) -> None:
+        """Apply the changes in the informer caches."""
+        self._changed.clear()
+        self._syncs.begin()
+        update = self._observe()
+        self._serve(update)
+        self._syncs.end()
+        self.synced.set()
+        self._progress.moved()
+        if self._data_dir is not None:
+            self._unsaved.update((each.key, each) for each in update.entries)
+            self._to_save.set()
+
+    async def save(self) -> None:
+        """Persist the served table until cancelled; does nothing without a data directory."""
+        if self._data_dir is None:
+            return
+        loop, last_error = asyncio.get_running_loop(), ""
+        writer, saved_nodes = snapshot.Writer(self._data_dir), self._served_nodes
+        while True:
+            await self._to_save.wait()
+            self._to_save.clear()
+            started_s = loop.time()
+            nodes = self._served_nodes
+            update = Update(tuple(self._unsaved.values()), None if nodes is saved_nodes else nodes)
+            self._unsaved, saved_nodes = {}, nodes
+            try:
+                if writer.can_append:
+                    await asyncio.to_thread(writer.append, update)
+                else:
+                    await asyncio.to_thread(writer.rewrite, list(self._served.values()), nodes)
+            except OSError as error:
+                if str(error) != last_error:
+                    log.warning("cannot save the table, will retry", error=str(error))
+                last_error, pause_s = str(error), SAVE_RETRY_S
+                self._to_save.set()
+            else:
+                last_error, pause_s = "", SAVE_PAUSE_FACTOR * (loop.time() - started_s)
+            await asyncio.sleep(min(max(SAVE_PAUSE_MIN_S, pause_s), SAVE_RETRY_S))
+
+    def _service_changed(self, old: Service | None, new: Service | None) -> None:
+        self._syncs.record_change(self._syncs.services)
+        self._dirty.update(key_of(each) for each in (old, new) if each is not None)
+        self._changed.set()
+
+    def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
+        self._syncs.record_slice_change(old, new)
+        self._dirty.update(_service_of(old), _service_of(new))
+        self._changed.set()
+
+    def _node_changed(self, old: Node | None, new: Node | None) -> None:
+        """Ignore heartbeats: only a node's addresses, zone and host ports matter."""
+        if (
+            old is None
+            or new is None
+            or _routing_fields(old) != _routing_fields(new)
+            or self._has_new_claims(new)
+        ):
+            self._are_nodes_dirty = True
+            self._changed.set()
+
+    def _has_new_claims(self, node: Node) -> bool:
+        """Return whether a node with host ports got its address after the last sync, as
+        after `up`.
+        """
+        return any(each not in self._synced_claims for each in local_claims([node]))
+
+    def _observe(self) -> Update:
+        dirty, self._dirty = self._dirty, set()
+        are_nodes_dirty, self._are_nodes_dirty = self._are_nodes_dirty, False
+        nodes = None
+        if are_nodes_dirty:
+            self._synced_claims = list(local_claims(self._nodes.list()))
+            nodes = _observe_nodes(self._nodes.list(), self._compiler.networks.pods)
+        return Update(tuple(map(self._entry, dirty)), nodes)
+
+    def _entry(self, key: Key) -> Entry:
+        slices = sorted(self._slices.by_index(BY_SERVICE, "/".join(key)), key=key_of)
+        return Entry(key, self._services.get(*key), tuple(slices))
+
+    def _serve(self, update: Update) -> None:
+        if (nodes := update.nodes) is not None:
+            self._served_nodes = nodes
+            infos = {k: NodeInfo(v) if isinstance(v, str) else v for k, v in nodes.nodes.items()}
+            self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
+            pods = self._compiler.networks.pods
+            host = self._named_host or host_address.of_nodes(infos.values(), nodes.machine, pods)
+            self._zone.update_nodes({name: info.address for name, info in infos.items()}, host)
+        for entry in update.entries:
+            if entry.service is None and not entry.slices:
+                self._served.pop(entry.key, None)
+            else:
+                self._served[entry.key] = entry
+            self._compiler.update(entry.key, entry.service, entry.slices)
+        self._zone.update((each.key, each.service, each.slices) for each in update.entries)
+        changes = self._compiler.table.commit()
+        self._listeners.apply(changes.routes)
+        for refusal in changes.refusals:
+            self._refused(refusal)
+
+
+def _named_host() -> str:
+    try:
+        return host_address.in_hosts_file(HOSTS.read_text(errors="replace"))
+    except OSError as error:
+        log.warning("cannot read the hosts file", error=str(error))
+        return ""
+
+
+def _service_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
+    if endpoint_slice is None or not (
+        name := endpoint_slice.metadata.labels.get(SERVICE_NAME_LABEL)
+    ):
+        return []
+    return [(endpoint_slice.metadata.namespace, name)]
+
+
+def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
+    return Observed(
+        nodes={node.metadata.name: info for node in nodes if (info := _info(node)).address},
+        host_ports=tuple(local_claims(nodes_with_valid_ip(nodes, pods))),
+        machine=machine(nodes),
+    )
+
+
+def _info(node: Node) -> NodeInfo:
+    return NodeInfo(
+        node_ip(node),
+        node.spec.pod_cidr,
+        node.metadata.labels.get(ZONE, ""),
+        external_ip(node),
+        node.status.daemon_endpoints.kubelet_endpoint.port,
+    )
+
+
+def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
+    """Return the InternalIP (IPv4) of each node that has one."""
+    return {node.metadata.name: ip for node in nodes if (ip := node_ip(node))}
+
+
+def machine(nodes: Iterable[Node]) -> tuple[str, ...]:
+    """Return this machine's addresses on which its nodes' ports are served."""
+    external_ips = sorted({external_ip(node) for node in nodes} - {""})
+    return (LOOPBACK, *(each for each in external_ips if is_local_address(each)))
+
+
+def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
+    """Yield the host ports of this machine's nodes, the oldest node's first."""
+    claiming = [node for node in nodes if host_ports.ANNOTATION in node.metadata.annotations]
+    addresses = node_addresses(claiming)
+    for node in sorted(claiming, key=_age):
+        address = addresses.get(node.metadata.name)
+        if address is not None and is_local_address(address):
+            text = node.metadata.annotations[host_ports.ANNOTATION]
+            yield NodeClaims(address, host_ports.decode(text))
+
+
+def _routing_fields(node: Node) -> object:
+    return _info(node), node.metadata.annotations.get(host_ports.ANNOTATION)
+
+
+def _age(node: Node) -> tuple[str, str]:
+    created = node.metadata.creation_timestamp
+    return created.isoformat() if created is not None else "", node.metadata.name

@@ -1,0 +1,1 @@
+"""Saves and restores backups, with or without a quorum."""

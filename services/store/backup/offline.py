@@ -1,0 +1,82 @@
+"""Reads a member's data directory without a quorum, for quorum recovery and offline backups."""
+
+import shutil
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import msgspec
+
+from pybernetes.primitives.dataclass import dataclass
+
+from ..core.command import UnknownFormat, decode
+from ..core.state import State
+from ..raft import membership
+from ..raft.journal import FIRST_INDEX, Journal
+from ..raft.membership import Batch
+from ..raft.node import REGULAR
+from ..storage.directory import WrongDirectory, read_owner
+from ..storage.disk import NoFsyncDisk
+from ..storage.snapshots import BrokenSnapshot, SnapshotFiles
+from ..storage.wal import CorruptLog
+
+SNAPSHOTS, WAL = "snapshots", "wal"
+
+
+@dataclass(frozen=True, slots=True)
+class Replayed:
+    """A member's state after its whole log, including entries that may not have been committed."""
+
+    state: State
+    term: int
+    index: int
+    """The index of the last log entry.
+
+    The member with the highest (term, index) has the most recent log.
+    """
+    written_s: float
+    """Unix time of the last write to the log or the snapshot."""
+
+
+def replay(directory: Path, name: str) -> Replayed:
+    """Read the directory of the member `name`, which may be running. Raises WrongDirectory.
+
+    Opening a log repairs it, so a copy is opened. The log is copied first: a snapshot that is
+    taken meanwhile then covers more, never less.
+    """
+    disk = NoFsyncDisk()
+    if read_owner(disk, directory, name) is None:
+        raise WrongDirectory(f"{directory} has no store data")
+    with TemporaryDirectory(".partial", f"{directory.name}.", directory.parent) as scratch:
+        copy = Path(scratch)
+        for each in (WAL, SNAPSHOTS):
+            (copy / each).mkdir()
+            for file in (directory / each).glob("*"):  # copytree would hide the errno
+                shutil.copy2(file, copy / each)
+        written_s = max((file.stat().st_mtime for file in copy.glob("*/*")), default=0.0)
+        try:
+            loaded = SnapshotFiles(disk, copy / SNAPSHOTS).load()
+            if loaded is None:
+                raise WrongDirectory(f"{directory}: this member has not received any data yet")
+            head, state = loaded
+            first_index = min(head.index, FIRST_INDEX)
+            with closing(Journal(disk, copy / WAL, first_index=first_index)) as journal:
+                journal.align_with_snapshot(head.index, head.term)
+                entries = journal.entries(head.index + 1, journal.last_index - head.index)
+            for command, _, _ in entries:
+                _apply(state, command)
+        except (BrokenSnapshot, CorruptLog, UnknownFormat) as error:
+            raise WrongDirectory(str(error).replace(scratch, str(directory))) from None
+    _, index, term = entries[-1] if entries else (b"", head.index, head.term)
+    return Replayed(state, term, index, written_s)
+
+
+def _apply(state: State, command: bytes) -> None:
+    if command.startswith(REGULAR):
+        batch = msgspec.msgpack.decode(memoryview(command)[1:], type=Batch)
+    elif command.startswith(membership.CHANGE):
+        batch = membership.decode(command).batch
+    else:
+        return  # a new leader's no-op
+    for _, _, item in batch.items:
+        state.apply(decode(item), batch.now_ms)

@@ -1,0 +1,230 @@
+"""Waiters for a lock or a leader election: keys `<name>/<lease>`, of which the oldest wins.
+
+Each waiter watches for the deletion of its predecessor's key, by its owner or by lease expiry,
+which avoids a thundering herd. Source: etcd, client/v3/concurrency.
+"""
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from copy import copy
+
+from pybernetes.component.logs import get_logger
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rpc.etcd import kv_pb2
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+
+from ..core.check import check
+from ..core.command import (
+    Compare,
+    CompareResult,
+    CompareTarget,
+    DeleteRange,
+    LeaseGrant,
+    Operation,
+    Put,
+    Range,
+    SortOrder,
+    SortTarget,
+    Txn,
+)
+from ..core.errors import StoreError
+from ..core.key_value import KeyValue
+from ..core.state import RangeResult, TxnResult
+from .store import Store
+from .watching import Hub
+
+LEASE_S = 60
+"""Lease TTL for a client that provides no lease, as in etcd."""
+
+log = get_logger("candidates")
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A waiter for, or the holder of, a lock or election."""
+
+    name: bytes
+    lease: int
+    key: bytes
+    created: int
+    """The key's create revision, which distinguishes it from a later key of the same name."""
+    revision: int
+    """The store's revision when the candidate was enqueued."""
+    value: bytes
+    is_first: bool
+
+
+class Candidates:
+    """The lock and election waiters served by this member."""
+
+    def __init__(self, store: Store, hub: Hub, rng: random.Random) -> None:
+        self._store = store
+        self._hub = hub
+        self._rng = rng
+        self._pending_deletes: dict[Compare, Candidates] = {}
+        self._wake = asyncio.Event()
+
+    async def run(self) -> None:
+        """Delete the keys of cancelled waiters, until cancelled."""
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            while self._pending_deletes:
+                condition = next(iter(self._pending_deletes))
+                try:
+                    candidates = self._pending_deletes[condition]
+                    await candidates._write(condition, (DeleteRange(condition.key),), ())
+                except StoreError as error:
+                    log.warning(
+                        "cannot delete the lock or election key; it expires with its lease",
+                        key=condition.key,
+                        reason=str(error),
+                    )
+                del self._pending_deletes[condition]
+
+    def with_store(self, store: Store) -> "Candidates":
+        """Return a copy that uses `store`, the authorized view of one caller."""
+        candidates = copy(self)
+        candidates._store = store
+        return candidates
+
+    async def enter(self, name: bytes, lease: int, value: bytes) -> Candidate:
+        """Enqueue a candidate unless its lease is already queued; grant a lease if none is
+        given.
+        """
+        if not lease:
+            lease = self._rng.getrandbits(63) or 1
+            await self._store.write(LeaseGrant(lease, LEASE_S))
+        key = name + b"/%x" % lease
+        before = self._store.machine.state.mvcc.revision
+        try:
+            result, revision = await self._write(
+                _created(key, 0),
+                (Put(key, value, lease), _first(name)),
+                (Range(key), _first(name)),
+            )
+        except asyncio.CancelledError:
+            self._schedule_delete(_created(key, before, CompareResult.GREATER))
+            raise
+        own_response, first = result.responses
+        assert isinstance(first, RangeResult)
+        record = own_response.kvs[0] if isinstance(own_response, RangeResult) else None
+        created = record.create_revision if record else revision
+        return Candidate(
+            name,
+            lease,
+            key,
+            created,
+            revision,
+            record.value if record else value,
+            is_first=first.kvs[0].create_revision == created,
+        )
+
+    async def wait_until_first(self, candidate: Candidate) -> int | None:
+        """Wait until all earlier candidates are deleted; return None if this one was deleted too.
+
+        The candidate is removed if the wait is cancelled or fails.
+        """
+        try:
+            return await self._wait_until_first(candidate)
+        except (asyncio.CancelledError, StoreError):
+            self._schedule_delete(_created(candidate.key, candidate.created))
+            raise
+
+    async def _wait_until_first(self, candidate: Candidate) -> int | None:
+        older = _newest_before(candidate)
+        while True:
+            page, revision = await self._store.range(older, is_serializable=False)
+            if not page.kvs:
+                break
+            async with watch(self._hub, page.kvs[0].key, revision + 1) as next_response:
+                await _wait_for_delete(next_response)
+        page, revision = await self._store.range(Range(candidate.key), is_serializable=False)
+        exists = page.kvs and page.kvs[0].create_revision == candidate.created
+        return revision if exists else None
+
+    async def first(self, name: bytes) -> tuple[KeyValue | None, int]:
+        """Return the current holder's key-value and the store's revision."""
+        page, revision = await self._store.range(_first(name), is_serializable=False)
+        return (page.kvs[0] if page.kvs else None), revision
+
+    async def change(self, key: bytes, created: int, value: bytes, lease: int) -> int | None:
+        """Update a candidate's value; return None if the candidate no longer exists."""
+        result, revision = await self._write(_created(key, created), (Put(key, value, lease),), ())
+        return revision if result.succeeded else None
+
+    async def leave(self, key: bytes, created: int) -> int:
+        """Delete a candidate if it still exists; return the store's revision."""
+        _, revision = await self._write(_created(key, created), (DeleteRange(key),), ())
+        return revision
+
+    def _schedule_delete(self, condition: Compare) -> None:
+        self._pending_deletes[condition] = self
+        self._wake.set()
+
+    async def _write(
+        self, compare: Compare, then: tuple[Operation, ...], otherwise: tuple[Operation, ...]
+    ) -> tuple[TxnResult, int]:
+        txn = Txn((compare,), then, otherwise)
+        check(txn)
+        result, revision = await self._store.write(txn)
+        assert isinstance(result, TxnResult)
+        return result, revision
+
+
+def prefix(name: bytes) -> tuple[bytes, bytes]:
+    """Return the key range that holds the candidates for a name."""
+    return name + b"/", name + b"0"
+
+
+def _created(key: bytes, revision: int, result: CompareResult = CompareResult.EQUAL) -> Compare:
+    return Compare(result, CompareTarget.CREATE, key, revision)
+
+
+def _first(name: bytes) -> Range:
+    key, end = prefix(name)
+    return Range(key, end, limit=1, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE)
+
+
+def _newest_before(candidate: Candidate) -> Range:
+    key, end = prefix(candidate.name)
+    return Range(
+        key,
+        end,
+        limit=1,
+        sort_order=SortOrder.DESCEND,
+        sort_target=SortTarget.CREATE,
+        max_create_revision=candidate.created - 1,
+    )
+
+
+NextResponse = Callable[[], Awaitable[pb.WatchResponse | None]]
+
+
+@asynccontextmanager
+async def watch(
+    hub: Hub, key: bytes, revision: int, end: bytes = b""
+) -> AsyncIterator[NextResponse]:
+    """Open an internal watch and yield a function that awaits the next response.
+
+    That function returns None if the required history was compacted; the caller must read again.
+    """
+    stream = hub.open(lambda message: False)
+
+    async def next_response() -> pb.WatchResponse | None:
+        response = pb.WatchResponse.FromString(await stream.next())
+        return None if response.canceled else response
+
+    try:
+        stream.create(pb.WatchCreateRequest(key=key, range_end=end, start_revision=revision))
+        yield next_response
+    finally:
+        hub.close(stream)
+
+
+async def _wait_for_delete(next_response: NextResponse) -> None:
+    while response := await next_response():
+        if any(event.type == kv_pb2.Event.DELETE for event in response.events):
+            return

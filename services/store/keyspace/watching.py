@@ -1,0 +1,388 @@
+"""Delivers writes to watch streams; each event is encoded once and shared by its watchers.
+
+Each stream has a bounded outbox. When it is full, a watcher becomes unsynced instead of queuing
+events, and catches up from the history when there is room again.
+"""
+
+import asyncio
+import sys
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+
+from ..core.errors import Compacted
+from ..core.key_value import KeyValue
+from ..core.mvcc import Mvcc
+from ..core.watch import Watcher, Watchers, catch_up
+from . import wire
+from .store import Store
+
+OUTBOX_BYTES_MAX = 4 << 20
+"""Maximum queued bytes per stream. A slow client reads the rest from history at its own pace."""
+
+FRAGMENT_BYTES = 1 << 20
+"""Maximum size of the events in one response, for watchers that allow fragments."""
+
+PUBLISH_BATCH = 100
+"""Watchers notified per event loop iteration: half a millisecond of work."""
+
+SendNow = Callable[[bytes], bool]
+
+PROGRESS_ID = -1
+"""As in etcd, the watch ID of a progress response for the whole stream."""
+
+
+class Stream:
+    """One client's watch stream: its watchers and its outbox."""
+
+    def __init__(self, hub: "Hub", send_now: SendNow) -> None:
+        self._hub = hub
+        self._send_now = send_now
+        self._outbox: deque[bytes] = deque()
+        self._bytes = 0
+        self._wake = asyncio.Event()
+        self._next_id = 0
+        self._watchers: dict[int, Watcher] = {}
+        self._lagging: dict[Watcher, None] = {}
+        self._sent_to: set[int] = set()
+        self._wants_progress = False
+
+    @property
+    def watchers(self) -> int:
+        """How many watchers share the stream."""
+        return len(self._watchers)
+
+    @property
+    def slow_watchers(self) -> int:
+        """The number of unsynced watchers, which are still reading history."""
+        return len(self._lagging)
+
+    async def next(self) -> bytes:
+        """Return the next response, encoded."""
+        while True:
+            if self._outbox:
+                message = self._outbox.popleft()
+                self._bytes -= len(message)
+                return message
+            if self._lagging:
+                self._catch_up(next(iter(self._lagging)))
+                await asyncio.sleep(0)
+                continue
+            if self._wants_progress:
+                self._hub.publish_all()
+                if self._outbox:
+                    continue
+                self._wants_progress = False
+                return self._response(PROGRESS_ID)
+            self._wake.clear()
+            await self._wake.wait()
+
+    # Client requests.
+
+    def create(self, request: pb.WatchCreateRequest) -> None:
+        """Create a watcher."""
+        id = request.watch_id or self._free_id()
+        if id in self._watchers:
+            reason = "etcdserver: mvcc: duplicate watch ID provided on the WatchStream"
+            self.refuse(reason)
+            return
+        revision = self._hub.notified_revision
+        watcher = Watcher(
+            id,
+            request.key or b"\0",
+            request.range_end,
+            request.start_revision if request.start_revision > 0 else revision + 1,
+            want_puts=pb.WatchCreateRequest.NOPUT not in request.filters,
+            want_deletes=pb.WatchCreateRequest.NODELETE not in request.filters,
+            with_previous=request.prev_kv,
+            wants_progress=request.progress_notify,
+            may_fragment=request.fragment,
+        )
+        self._watchers[id] = watcher
+        self._put(self._response(id, created=True))
+        if watcher.next_revision <= revision:
+            self._mark_unsynced(watcher)
+        else:
+            self._hub.join(watcher, self)
+
+    def refuse(self, reason: str) -> None:
+        """Reject a create request with a cancel reason."""
+        self._put(self._response(-1, created=True, canceled=True, cancel_reason=reason))
+
+    def cancel(self, id: int) -> None:
+        """Cancel a watcher; an unknown ID is ignored."""
+        if id in self._watchers:
+            self._drop(self._watchers[id])
+            self._put(self._response(id, canceled=True))
+
+    def request_progress(self) -> None:
+        """Send a progress response once all of the stream's watchers are synced."""
+        self._wants_progress = True
+        self._wake.set()
+
+    def close(self) -> None:
+        """Remove all of the stream's watchers."""
+        for watcher in list(self._watchers.values()):
+            self._drop(watcher)
+
+    # Calls from the hub.
+
+    def push(self, watcher: Watcher, records: list[KeyValue], shared: "SharedEvents") -> None:
+        """Send or queue new writes for a watcher."""
+        can_share = watcher.is_unfiltered and watcher.next_revision <= records[0].mod_revision
+        if watcher.may_fragment and shared.size > FRAGMENT_BYTES:
+            can_share = False
+        if can_share and not self._outbox:
+            self._sent_to.add(watcher.id)
+            message = shared.message(watcher.id)
+            if not self._send_now(message):
+                self._enqueue(message)
+        elif self._bytes > OUTBOX_BYTES_MAX:
+            watcher.next_revision = max(watcher.next_revision, records[0].mod_revision)
+            self._mark_unsynced(watcher)
+        elif can_share:
+            self._sent_to.add(watcher.id)
+            self._enqueue(shared.message(watcher.id))
+        else:
+            self._put_events(watcher, [record for record in records if watcher.wants(record)])
+
+    def fall_behind(self, watcher: Watcher, revision: int) -> None:
+        """After a snapshot install, make a watcher read the history after `revision`."""
+        watcher.next_revision = max(watcher.next_revision, revision + 1)
+        self._mark_unsynced(watcher)
+
+    def notify_progress(self) -> None:
+        """Send a progress notification to each idle, synced watcher that requested them."""
+        for watcher in self._watchers.values():
+            is_due = watcher.wants_progress and watcher.id not in self._sent_to
+            if is_due and watcher not in self._lagging:
+                self._put(self._response(watcher.id))
+        self._sent_to.clear()
+
+    # Internals.
+
+    def _free_id(self) -> int:
+        while self._next_id in self._watchers:
+            self._next_id += 1
+        id = self._next_id
+        self._next_id += 1
+        return id
+
+    def _mark_unsynced(self, watcher: Watcher) -> None:
+        self._hub.leave(watcher)
+        self._lagging[watcher] = None
+        self._wake.set()
+
+    def _drop(self, watcher: Watcher) -> None:
+        self._hub.leave(watcher)
+        self._lagging.pop(watcher, None)
+        del self._watchers[watcher.id]
+
+    def _catch_up(self, watcher: Watcher) -> None:
+        mvcc = self._hub.mvcc
+        try:
+            records = catch_up(mvcc, watcher)
+        except Compacted:
+            self._drop(watcher)
+            compacted = mvcc.compact_revision
+            self._put(
+                self._response(
+                    watcher.id,
+                    canceled=True,
+                    compact_revision=compacted,
+                    cancel_reason=Compacted.text,
+                )
+            )
+            return
+        self._hub.events += len(records)
+        self._put_events(watcher, records)
+        if watcher.next_revision > self._hub.notified_revision:
+            del self._lagging[watcher]
+            self._hub.join(watcher, self)
+        else:
+            self._lagging[watcher] = self._lagging.pop(watcher)  # round-robin
+
+    def _put_events(self, watcher: Watcher, records: list[KeyValue]) -> None:
+        if not records:
+            return
+        self._sent_to.add(watcher.id)
+        previous = self._hub.previous(records) if watcher.with_previous else None
+        parts = [wire.events(records, previous)]
+        if watcher.may_fragment and len(parts[0]) > FRAGMENT_BYTES:
+            parts = _fragments(records, previous)
+        for at, part in enumerate(parts):
+            is_fragment = at < len(parts) - 1
+            self._put(self._response(watcher.id, fragment=is_fragment) + part)
+
+    def _response(self, id: int, **fields: object) -> bytes:
+        header = self._hub.store.header_field(self._hub.notified_revision)
+        response = pb.WatchResponse(watch_id=id, **fields)  # type: ignore[arg-type]
+        return header + response.SerializeToString()
+
+    def _put(self, message: bytes) -> None:
+        if self._outbox or not self._send_now(message):
+            self._enqueue(message)
+
+    def _enqueue(self, message: bytes) -> None:
+        """Queue a message for the stream's own task to send."""
+        self._outbox.append(message)
+        self._bytes += len(message)
+        self._wake.set()
+
+
+class SharedEvents:
+    """New writes in a range, encoded once for all of its watchers."""
+
+    def __init__(self, header: bytes, records: list[KeyValue]) -> None:
+        self._header = header
+        self._records = records
+        self.size = sum([len(record.wire) for record in records])
+        self._events: bytes | None = None
+        self._messages: dict[int, bytes] = {}
+
+    def message(self, watch_id: int) -> bytes:
+        """Return the response for a watch ID, cached: most streams have one watcher, with the same
+        ID.
+        """
+        message = self._messages.get(watch_id)
+        if message is None:
+            if self._events is None:
+                self._events = wire.events(self._records, None)
+            message = b"".join((self._header, wire.watch_id_field(watch_id), self._events))
+            self._messages[watch_id] = message
+        return message
+
+
+class Hub:
+    """All watchers of this member."""
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        self._watchers = Watchers()
+        self._streams: dict[Watcher, Stream] = {}
+        self._open: dict[Stream, None] = {}
+        self._due: deque[tuple[Iterator[Watcher], list[KeyValue], SharedEvents]] = deque()
+        self._is_scheduled = False
+        self.events = 0  # events sent to clients
+        store.machine.on_writes = self.publish
+        store.machine.on_replaced = self.restart
+
+    @property
+    def mvcc(self) -> Mvcc:
+        """The current key space; the object is replaced when a snapshot is installed."""
+        return self.store.machine.state.mvcc
+
+    @property
+    def notified_revision(self) -> int:
+        """The revision up to which writes have been published."""
+        return self.store.machine.notified_revision
+
+    @property
+    def watchers(self) -> int:
+        """The number of watchers."""
+        return sum(stream.watchers for stream in self._open)
+
+    @property
+    def slow_watchers(self) -> int:
+        """The number of unsynced watchers, which are still reading history."""
+        return sum(stream.slow_watchers for stream in self._open)
+
+    @property
+    def streams(self) -> int:
+        """The number of open streams."""
+        return len(self._open)
+
+    def open(self, send_now: SendNow) -> Stream:
+        """Open a stream; the caller must `close` it.
+
+        `send_now` sends a message immediately, or returns False, in which case `next` returns it.
+        """
+        stream = Stream(self, send_now)
+        self._open[stream] = None
+        return stream
+
+    def close(self, stream: Stream) -> None:
+        """Remove a stream and its watchers."""
+        stream.close()
+        del self._open[stream]
+
+    def join(self, watcher: Watcher, stream: Stream) -> None:
+        """Subscribe a synced watcher to new writes."""
+        self._streams[watcher] = stream
+        self._watchers.join(watcher)
+
+    def leave(self, watcher: Watcher) -> None:
+        """Unsubscribe a watcher."""
+        if self._streams.pop(watcher, None) is not None:
+            self._watchers.leave(watcher)
+
+    def publish(self, records: list[KeyValue]) -> None:
+        """Deliver new writes to their watchers.
+
+        Many watchers are notified in batches, so that responses are flushed and other tasks run
+        between.
+        """
+        for group, matched in self._watchers.match(records):
+            self.events += len(matched) * len(group.watchers)
+            shared = SharedEvents(self.store.header_field(self.notified_revision), matched)
+            self._due.append((iter(list(group.watchers)), matched, shared))
+        if self._due and not self._is_scheduled:
+            self._publish_batch()
+
+    def _publish_batch(self) -> None:
+        self._is_scheduled = self._publish(PUBLISH_BATCH)
+        if self._is_scheduled:
+            asyncio.get_running_loop().call_soon(self._publish_batch)
+
+    def publish_all(self) -> None:
+        """Deliver all pending writes now, so that a following progress response covers them."""
+        self._publish(sys.maxsize)
+
+    def _publish(self, at_most: int) -> bool:
+        """Notify up to `at_most` watchers; return whether more may remain."""
+        streams, remaining = self._streams, at_most
+        while self._due:
+            watchers, matched, shared = self._due[0]
+            for watcher in islice(watchers, remaining):
+                remaining -= 1
+                stream = streams.get(watcher)
+                # otherwise the watcher was cancelled, or reads these writes from the history
+                if stream is not None:
+                    stream.push(watcher, matched, shared)
+            if not remaining:
+                return True
+            self._due.popleft()
+        return False
+
+    def restart(self, revision: int) -> None:
+        """After a snapshot install, make all watchers read the history after a revision."""
+        self.publish_all()
+        for watcher in self._watchers.drain():
+            self._streams.pop(watcher).fall_behind(watcher, revision)
+
+    def previous(self, records: Sequence[KeyValue]) -> list[KeyValue | None]:
+        """Return the version that each write replaced, or None if there is none."""
+        return [self.mvcc.before(record) for record in records]
+
+    def notify_progress(self) -> None:
+        """Send progress notifications to idle watchers."""
+        self.publish_all()
+        for stream in self._open:
+            stream.notify_progress()
+
+
+def _fragments(
+    records: Sequence[KeyValue], previous: Sequence[KeyValue | None] | None
+) -> list[bytes]:
+    parts: list[list[bytes]] = []
+    size = FRAGMENT_BYTES
+    for at, record in enumerate(records):
+        part = wire.events((record,), previous and (previous[at],))
+        if size + len(part) > FRAGMENT_BYTES:
+            parts.append([])
+            size = 0
+        parts[-1].append(part)
+        size += len(part)
+    return [b"".join(events) for events in parts]

@@ -1,0 +1,1 @@
+"""A member's files: its data directory, the WAL and snapshots."""

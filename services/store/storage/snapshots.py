@@ -1,0 +1,157 @@
+"""Snapshot files: written in slices while the member runs, and read whole at startup.
+
+A snapshot is atomic: it is renamed into place once it is durable, and only then is the log
+compacted. Writing one neither forks, copies nor pauses the state.
+"""
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+from threading import Lock
+
+from pybernetes.component.logs import get_logger
+from pybernetes.primitives.dataclass import dataclass
+
+from ..core import snapshot
+from ..core.snapshot import CorruptSnapshot, Head
+from ..core.state import State
+from .disk import DAMAGE_ADVICE, Disk, File, writing
+from .limits import LOG_LIMITS, LogLimits
+
+SUFFIX = ".snap"
+IDLE_SHARE = 4
+"""After each chunk of a snapshot, pause for this multiple of the time that the chunk took."""
+
+PAUSE_MAX_S = 0.25
+"""Maximum throttling pause, so that a disk stall or a frozen process does not cause an even longer
+one.
+"""
+
+log = get_logger("snapshots")
+
+
+class BrokenSnapshot(Exception):
+    """A snapshot is unreadable, so the member cannot start. The message explains the fix."""
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotFile:
+    """A snapshot on disk."""
+
+    path: Path
+    index: int
+    term: int
+
+
+class SnapshotFiles:
+    """The snapshots of one member; normally one."""
+
+    def __init__(self, disk: Disk, directory: Path, limits: LogLimits = LOG_LIMITS) -> None:
+        disk.make_directory(directory)
+        self.disk = disk
+        self.directory = directory
+        self._limits = limits
+        for scratch in disk.files(directory, ".new"):
+            disk.unlink(scratch)  # left by a crash during a write
+        disk.sync_directory(directory)  # a killed process may not have synced it
+        self.newest = max(
+            (_parse(path) for path in disk.files(directory, SUFFIX)),
+            key=lambda file: file.index,
+            default=None,
+        )
+
+    def load(self) -> tuple[Head, State] | None:
+        """Read the newest snapshot; None if there is none. Raises BrokenSnapshot."""
+        if self.newest is None:
+            return None
+        path = self.newest.path
+        try:
+            head, state = self.read(path)
+        except CorruptSnapshot as error:
+            raise BrokenSnapshot(f"{path}: {error}. The file is corrupt. {DAMAGE_ADVICE}") from None
+        if (head.index, head.term) != (self.newest.index, self.newest.term):
+            raise BrokenSnapshot(
+                f"{path}: the snapshot is at index {head.index}, which does not match its file name"
+            )
+        return head, state
+
+    def incoming(self) -> Path:
+        """Return the temporary path for a snapshot being received from the leader."""
+        return self.directory / "incoming.new"
+
+    async def write(
+        self, state: State, index: int, term: int, is_urgent: Callable[[], bool] = lambda: False
+    ) -> None:
+        """Write a snapshot of the current state while writes continue; durable on return.
+
+        Throttling is skipped while `is_urgent` returns true.
+        """
+        path = self.directory / f"{index}.new"
+        chunks = snapshot.encode(state, index, term)
+        first = next(chunks)  # pin the state before the first await
+        loop, disk, limits = asyncio.get_running_loop(), self.disk, self._limits
+        with writing(path):
+            file = disk.create(path)
+        in_use = Lock()  # a cancelled write goes on in its thread, and needs the descriptor
+        try:
+            buffer, size, unsynced = [first], 0, 0
+            started_s = loop.time()
+            for chunk in chunks:
+                buffer.append(chunk)
+                size += len(chunk)
+                if size >= limits.write_bytes:
+                    unsynced += size
+                    is_sync = unsynced >= limits.sync_bytes
+                    await disk.run(_write, path, file, in_use, b"".join(buffer), is_sync)
+                    buffer, size = [], 0
+                    unsynced = 0 if is_sync else unsynced
+                pause_s = min((loop.time() - started_s) * IDLE_SHARE, PAUSE_MAX_S)
+                await asyncio.sleep(0 if is_urgent() else pause_s)
+                started_s = loop.time()
+            await disk.run(_write, path, file, in_use, b"".join(buffer), True)
+        finally:
+            chunks.close()
+            with in_use:
+                file.close()
+        await self.adopt(path, index, term)
+
+    def discard(self, index: int) -> None:
+        """Delete the temporary file of a failed `write`."""
+        path = self.directory / f"{index}.new"
+        if path in self.disk.files(self.directory, ".new"):
+            self.disk.unlink(path)
+
+    async def adopt(self, path: Path, index: int, term: int) -> None:
+        """Make a durable file the newest snapshot, and delete older ones; durable on return."""
+        await self.disk.run(self._adopt, path, index, term)
+
+    def read(self, path: Path) -> tuple[Head, State]:
+        """Decode a snapshot file, or raise CorruptSnapshot. Slow for a large file."""
+        return snapshot.decode(self.disk.read(path))
+
+    def _adopt(self, path: Path, index: int, term: int) -> None:
+        """Rename the file into place and delete older snapshots; runs in a thread."""
+        disk = self.disk
+        if self.newest is not None and self.newest.index >= index:
+            disk.unlink(path)
+            return
+        final = self.directory / f"{index:020d}-{term}{SUFFIX}"
+        disk.replace(path, final)
+        disk.sync_directory(self.directory)
+        self.newest = SnapshotFile(final, index, term)
+        for other in disk.files(self.directory, SUFFIX):
+            if other != final:
+                disk.unlink(other)
+
+
+def _write(path: Path, file: File, in_use: Lock, data: bytes, is_sync: bool) -> None:
+    """Write and optionally sync; runs in a thread."""
+    with in_use, writing(path):
+        file.write(data)
+        if is_sync:
+            file.sync()
+
+
+def _parse(path: Path) -> SnapshotFile:
+    index, _, term = path.stem.partition("-")
+    return SnapshotFile(path, int(index), int(term))

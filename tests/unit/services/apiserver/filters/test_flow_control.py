@@ -1,0 +1,107 @@
+"""API Priority and Fairness: a flooding user does not starve others."""
+
+import asyncio
+
+import pytest
+
+from pybernetes.machinery.errors import TooManyRequests
+from pybernetes.services.apiserver.auth.authn import User
+from pybernetes.services.apiserver.core.auth.grants import Access
+from pybernetes.services.apiserver.core.flow_control.defaults import plain
+from pybernetes.services.apiserver.filters.flow_control import Flow, FlowControl
+
+AUTHENTICATED = "system:authenticated"
+BOB, EVE = User("bob", (AUTHENTICATED,)), User("eve", (AUTHENTICATED,))
+NODE = User("system:node:a", ("system:nodes", AUTHENTICATED))
+POD = Access(verb="get", resource="pods", namespace="a")
+LEASE = Access(verb="update", group="coordination.k8s.io", resource="leases", namespace="a")
+
+
+class FakeServer:
+    """Starts requests under flow control; they finish only when a test ends them."""
+
+    def __init__(self, seats: int) -> None:
+        self.control = FlowControl(seats, lambda group, plural: 950 if plural == "pods" else 0)
+        self.on_started: list[str] = []
+        self.rejected: list[str] = []
+
+    async def request(self, user: User, access: Access = POD) -> Flow:
+        flow = self.control.flow_of(user, access)
+        try:
+            await self.control.begin(flow, user, access)
+        except TooManyRequests:
+            self.rejected.append(user.name)
+        else:
+            self.on_started.append(user.name)
+        return flow
+
+    async def run_pending(self) -> None:
+        for _ in range(3):
+            await asyncio.sleep(0)
+
+
+async def test_request_flood_from_one_user_does_not_starve_others() -> None:
+    server = FakeServer(10)
+    async with asyncio.TaskGroup() as tasks:
+        flood = [tasks.create_task(server.request(EVE)) for _ in range(1000)]
+        await server.run_pending()
+        started = len(server.on_started)
+        assert 0 < started <= 10
+        # six queues of 50 requests hold the waiting ones
+        assert len(server.rejected) == 1000 - started - 6 * 50
+
+        await server.request(NODE, LEASE)
+        assert server.on_started[-1] == NODE.name
+        waiting = tasks.create_task(server.request(BOB))
+        await server.run_pending()
+        assert not waiting.done()
+        flow = server.control.flow_of(EVE, POD)
+        for _ in range(7):  # the flood has six queues, and Bob has one
+            server.control.end(flow)
+        await server.run_pending()
+        assert waiting.done()  # ahead of hundreds of earlier requests
+        for each in flood:
+            each.cancel()
+    assert flow.level.waiting == 0
+
+
+async def test_cancelled_request_releases_its_slot() -> None:
+    server = FakeServer(1)
+    flow = await server.request(EVE)
+    await server.request(EVE)  # uses a seat borrowed from another level
+    async with asyncio.TaskGroup() as tasks:
+        cancelled, remaining = (
+            tasks.create_task(server.request(EVE)),
+            tasks.create_task(server.request(BOB)),
+        )
+        await server.run_pending()
+        assert flow.level.waiting == 2
+        server.control.end(flow)  # the seat may go to the request that is cancelled next
+        cancelled.cancel()
+        await server.run_pending()
+        assert remaining.done()
+    assert (flow.level.used, flow.level.waiting) == (2, 0)
+
+
+async def test_priority_level_borrows_idle_seats() -> None:
+    server = FakeServer(100)
+    flow = server.control.flow_of(BOB, POD)
+    assert flow.level.seats == 9
+    for _ in range(60):
+        await server.request(BOB)
+    assert flow.level.used == 60
+    assert flow.level.waiting == 0
+
+
+async def test_without_apf_reads_and_writes_have_separate_limits() -> None:
+    server = FakeServer(3)
+    server.control.use(*plain(2, 1))
+    write = Access(verb="create", resource="pods", namespace="a")
+    for access in (POD, write, POD, write, POD):
+        await server.request(BOB, access)
+    assert (len(server.on_started), len(server.rejected)) == (3, 2)
+
+
+@pytest.mark.parametrize(("verb", "width"), [("get", 1), ("list", 10)])
+async def test_large_list_request_takes_more_seats(verb: str, width: int) -> None:
+    assert FakeServer(10).control.width(Access(verb=verb, resource="pods")) == width

@@ -1,0 +1,54 @@
+"""The routing table snapshot on disk."""
+
+from pathlib import Path
+
+import msgspec
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.services.proxy.sync import snapshot
+from pybernetes.services.proxy.sync.snapshot import Entry, Observed, Update, Writer
+
+NODES = Observed(nodes={"node-1": "10.244.1.1"})
+
+
+def entry(name: str, address: str = "10.96.0.20") -> Entry:
+    tree = {"metadata": {"namespace": "shop", "name": name}, "spec": {"clusterIP": address}}
+    return Entry(("shop", name), msgspec.convert(tree, Service), ())
+
+
+def test_a_table_from_before_a_reboot_is_ignored(tmp_path: Path) -> None:
+    Writer(tmp_path).rewrite([], NODES)
+    assert snapshot.load(tmp_path) == Update((), NODES)
+    file = tmp_path / snapshot.FILE_NAME
+    file.write_text(file.read_text().replace(snapshot.BOOT_ID.read_text().strip(), "earlier"))
+    assert snapshot.load(tmp_path) is None
+
+
+def test_a_table_of_an_earlier_release_is_loaded(tmp_path: Path) -> None:
+    (tmp_path / snapshot.FILE_NAME).write_text(
+        '{"nodes": {"node-1": "10.244.1.1"}, "services": [{"metadata": {"namespace": "shop",'
+        ' "name": "web"}, "spec": {"clusterIP": "10.96.0.20"}}]}'
+    )
+    assert snapshot.load(tmp_path) == Update((entry("web"),), NODES)
+
+
+def test_updates_are_replayed_up_to_a_truncated_one(tmp_path: Path) -> None:
+    writer, deleted = Writer(tmp_path), Entry(("shop", "db"), None, ())
+    writer.rewrite([entry("web"), entry("db")], Observed())
+    writer.append(Update((entry("web", "10.96.0.21"),), NODES))
+    writer.append(Update((deleted,)))
+    writer.append(Update((entry("late"),)))
+    file = tmp_path / snapshot.FILE_NAME
+    file.write_bytes(file.read_bytes()[:-5])
+    assert snapshot.load(tmp_path) == Update((entry("web", "10.96.0.21"), deleted), NODES)
+
+
+def test_snapshot_is_compacted_when_updates_double_its_size(tmp_path: Path) -> None:
+    writer, file = Writer(tmp_path), tmp_path / snapshot.FILE_NAME
+    assert not writer.can_append
+    entries = tuple(entry(f"web-{number}") for number in range(2_000))
+    writer.rewrite(entries, NODES)
+    size = file.stat().st_size
+    while writer.can_append:
+        writer.append(Update(entries[:10]))
+    assert round(file.stat().st_size / size, 1) == 2.0
