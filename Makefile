@@ -183,24 +183,35 @@ demo: up  ## start a local cluster (STORES=3 if it is new), deploy the guestbook
 console: setup  ## open the web console of the local cluster
 	$(BIN)/pybernetes console
 
-bench: setup  ## run the benchmarks of docs/performance.md, except images and CEL (25 minutes)
+bench: setup  ## run most benchmarks, and print their figures (25 minutes)
 	for it in cluster node process controllers scheduler kube_scheduler scale autoscaler store apiserver custom restart rbac state_metrics http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
 .PHONY: bench-ratios bench-chart
 bench-ratios: export RECORD = 1
-bench-ratios: setup  ## measure the ratios of docs/performance.md and redraw its chart (BASELINE=CHECKOUT, as root, 10 minutes)
-	$(if $(BASELINE),,$(error set BASELINE to a checkout of an earlier release))
+bench-ratios: export PATH := $(CURDIR)/.clients/bin:$(PATH)
+bench-ratios: BENCH = $(BIN)/python tests/benchmarks/bench_
+bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, 20 minutes)
+	$(BENCH)cluster.py
+	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
+	$(BENCH)scale.py --nodes 5000 --pods 10000
+	$(BENCH)machines.py --only memory failover --kills 3
 	$(MAKE) bench-api
-	$(BIN)/python tests/benchmarks/bench_kube_scheduler.py --only plain --pods 2000 --rounds 3
-	$(BIN)/python tests/benchmarks/bench_controllers.py --only namespaces
-	$(BIN)/python tests/benchmarks/bench_store.py --only put --members 1 --quick --rounds 3
-	$(BIN)/python tests/benchmarks/bench_proxy.py bulk connections dns --rounds 3
-	$(BIN)/python tests/benchmarks/bench_baseline.py --baseline '$(BASELINE)' --kube-apiserver '$(KUBE_APISERVER)'
-	$(BIN)/python tests/benchmarks/bench_envtest.py --kube-apiserver '$(KUBE_APISERVER)'
-	$(MAKE) bench-chart
+	$(BENCH)kube_apiserver.py --worker-cost --rounds 5
+	$(BENCH)kube_scheduler.py --only plain --pods 2000 --rounds 3
+	$(BENCH)controllers.py --only job,idle
+	$(BENCH)store.py --only put --quick --rounds 3
+	$(BENCH)transport.py
+	$(BENCH)proxy.py bulk connections dns --rounds 3
+	$(BENCH)ingress.py --rounds 3
+	$(BENCH)network_policy.py --rounds 3
+	@# make expands the whole recipe first, so this is the time of its start.
+	$(BIN)/python tests/benchmarks/results_page.py --since $(shell date +%s)
+ifneq ($(BASELINE),)
+	$(BENCH)baseline.py --baseline '$(BASELINE)' --kube-apiserver '$(KUBE_APISERVER)'
+endif
 
-bench-chart: setup  ## draw the chart of docs/performance.md from docs/ratios.json
-	$(BIN)/python tests/benchmarks/ratios.py
+bench-chart: setup  ## write the tables and the chart of docs/performance.md from docs/results.json
+	$(BIN)/python tests/benchmarks/results_page.py
 
 bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE WORKERS=N, 3 minutes)
 	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)' $(WORKERS:%=--workers %)

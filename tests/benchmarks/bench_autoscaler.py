@@ -13,13 +13,13 @@ import time
 from functools import partial
 from pathlib import Path
 
-import ratios
 from scale_load import NAMESPACE, POLL_S, CpuUsage, deployment, rolled_out
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
+from tests.benchmarks.results import compare_with_baseline
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 
 ROUNDS = 5
@@ -93,13 +93,12 @@ def simulated_s(program: Path, pods: int, *, is_compared: bool) -> float:
 
 
 def compare(baseline: Path, pods: int, rounds: int) -> None:
-    commit = run("git", "-C", baseline, "rev-parse", "--short=7", "HEAD").strip()
     measure = partial(simulated_s, pods=pods, is_compared=True)
-    values = [
-        measure(PYBERNETES) / measure(baseline / ".venv/bin/pybernetes") for _ in range(rounds)
+    pairs = [
+        (measure(PYBERNETES), measure(baseline / ".venv/bin/pybernetes")) for _ in range(rounds)
     ]
     title = f"time to add nodes for {pods:,} pending pods"
-    ratios.record(title, f"Pybernetes {commit}", values, higher_is_better=False, target=0.6)
+    compare_with_baseline(title, "s", *zip(*pairs, strict=True))
 
 
 def main() -> None:

@@ -10,41 +10,35 @@ and `envtest` needs etcd and kube-apiserver, but no baseline.
 import argparse
 import os
 import shutil
-import statistics
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from http.client import HTTPSConnection
 from pathlib import Path
 
 import orjson
-import ratios
 import uvloop
-from bench_apiserver import process_tree
-from bench_cluster import duration_s
+from bench_cluster import IDLE_S, duration_s, physical_mib
 from bench_controllers import NAMESPACES
 from bench_envtest import CONFIG_MAPS, first_object
 from bench_kube_apiserver import create_pods
-from bench_machines import MIB, PAGE_BYTES, resident_pages
 from control_plane import BIN
 from control_plane import running as running_plane
 from controller_load import SETTLE_S, create_namespaces, delete_namespaces
 
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import plan, run_dir
+from pybernetes.cluster import plan
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import client_ssl_context
+from tests.benchmarks.results import compare_with_baseline, record
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.paths import ROOT
 
-IDLE_S = 2.0
 CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
 TEST = f"def test_apply(pyb):\n    pyb.apply({CONFIG_MAP})\n    assert pyb.get('configmap', 'a')\n"
-
-Measure = Callable[[], float]
 
 
 @contextmanager
@@ -64,13 +58,9 @@ def up_s(programs: Path) -> float:
 
 
 def idle_mib(programs: Path) -> float:
-    """Count physical pages: PSS would favour the libraries that this process also maps."""
-    assert os.geteuid() == 0, "only root can read page frame numbers"
     with new_cluster(programs) as (cluster, _):
         time.sleep(IDLE_S)
-        pids = process_tree(run_dir.locked_by(cluster.data_dir / "run"))
-        pages = set().union(*(resident_pages(Path(f"/proc/{pid}")) for pid in pids))
-        return len(pages) * PAGE_BYTES / MIB
+        return physical_mib(cluster)
 
 
 def pytest_s(programs: Path) -> float:
@@ -118,23 +108,13 @@ def envtest_first_object_s(kube_apiserver: str) -> float:
 
 
 PARTS = {
-    "create": ("API server CPU to create a unique pod", create_us, 0.7),
-    "namespaces": (f"time to delete {NAMESPACES:,} namespaces", namespaces_s, 0.15),
-    "up": ("time of pybernetes up", up_s, 0.6),
-    "memory": ("memory of an idle cluster", idle_mib, 0.8),
-    "pytest": ("time of a pytest run with one pyb test", pytest_s, 0.55),
+    "create": ("API server CPU to create a unique pod", create_us, "µs"),
+    "namespaces": (f"time to delete {NAMESPACES:,} namespaces", namespaces_s, "s"),
+    "up": ("time of pybernetes up", up_s, "s"),
+    "memory": ("memory of an idle cluster", idle_mib, "MiB"),
+    "pytest": ("time of a pytest run with one pyb test", pytest_s, "s"),
 }
-"""Each part's title, measurement and target ratio."""
-
-
-def compare(
-    title: str, peer: str, ours: Measure, theirs: Measure, rounds: int, target: float | None = None
-) -> None:
-    pairs = [(ours(), theirs()) for _ in range(rounds)]
-    own, other = map(statistics.median, zip(*pairs, strict=True))
-    print(f"{title}: ours {own:.2f}, {peer} {other:.2f}")
-    values = [own / other for own, other in pairs]
-    ratios.record(title, peer, values, higher_is_better=False, target=target)
+"""Each part's title, measurement and unit."""
 
 
 def main() -> None:
@@ -154,20 +134,20 @@ def main() -> None:
         parser.error("envtest needs etcd and kube-apiserver")
     # Both sides get complete bytecode, whatever their checkouts hold.
     os.environ.update(PYTHONDONTWRITEBYTECODE="", PYTHONPYCACHEPREFIX=str(ROOT / "dist/bytecode"))
-    print(f"{interpreter.machine()}; figures are in seconds, MiB and microseconds of CPU")
+    print(interpreter.machine())
     up_s(BIN)
     if parts:
         baseline = arguments.baseline.resolve() / ".venv/bin"
-        commit = run("git", "-C", arguments.baseline, "rev-parse", "--short=7", "HEAD").strip()
         up_s(baseline)
         for programs in (BIN, baseline) if "pytest" in arguments.only else ():
             pytest_s(programs)
-        for title, measure, target in parts:
-            sides = partial(measure, BIN), partial(measure, baseline)
-            compare(title, f"Pybernetes {commit}", *sides, arguments.rounds, target)
+        for title, measure, unit in parts:
+            pairs = [(measure(BIN), measure(baseline)) for _ in range(arguments.rounds)]
+            compare_with_baseline(title, unit, *zip(*pairs, strict=True))
     if "envtest" in arguments.only:
-        sides = first_object_s, partial(envtest_first_object_s, arguments.kube_apiserver)
-        compare("time from nothing to a first object", "envtest", *sides, arguments.rounds)
+        peer_s = partial(envtest_first_object_s, arguments.kube_apiserver)
+        pairs = [(first_object_s(), peer_s()) for _ in range(arguments.rounds)]
+        record("from nothing to a first object", "s", *zip(*pairs, strict=True), peer="envtest")
 
 
 if __name__ == "__main__":

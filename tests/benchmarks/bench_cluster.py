@@ -15,13 +15,18 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import control
+from bench_apiserver import process_tree
+from bench_machines import MIB, PAGE_BYTES, resident_pages
+
+from pybernetes.cluster import control, run_dir
 from pybernetes.component.supervision import STABLE_AFTER_S
+from tests.benchmarks.results import record
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, running
 
 PODS = 20
-STARTS = 6
+STARTS = 5
+IDLE_S = 2.0
 KILLS = 3
 SETTLES = 50
 SETTLE_PAUSE_S = 0.1
@@ -41,33 +46,55 @@ POD = {
 
 def main() -> None:
     print(f"# {interpreter.machine()}")
-    with tempfile.TemporaryDirectory() as scratch:
-        for stores, nodes in ((1, 1), (3, 2)):
-            measure(LocalCluster(Path(scratch) / f"c{stores}", stores=stores, nodes=nodes))
+    sizes = {"1 store and 1 node": (1, 1), "3 stores and 2 nodes": (3, 2)}
+    for title, (stores, nodes) in sizes.items():
+        with tempfile.TemporaryDirectory() as scratch:
+            first, *others = (
+                LocalCluster(Path(scratch, f"c{number}"), stores=stores, nodes=nodes)
+                for number in range(1 + STARTS)
+            )
+            measure(title, first)  # also compiles the bytecode
+            first_starts(title, others)
 
 
-def measure(cluster: LocalCluster) -> None:
-    """Print the measurements for one cluster topology."""
-    title = f"{cluster.stores} store(s), {cluster.nodes} node(s)"
+def first_starts(title: str, clusters: list[LocalCluster]) -> None:
+    starts, memory = [], []
+    for cluster in clusters:
+        started_s = time.perf_counter()
+        with running(cluster):
+            starts.append(time.perf_counter() - started_s)
+            if os.geteuid() == 0:
+                time.sleep(IDLE_S)
+                memory.append(physical_mib(cluster))
+    record(f"first start, {title}", "s", starts)
+    if memory:
+        record(f"idle memory, {title}", "MiB", memory)
+
+
+def physical_mib(cluster: LocalCluster) -> float:
+    """Count physical pages: PSS would favour the libraries that this process also maps."""
+    assert os.geteuid() == 0, "only root can read page frame numbers"
+    pids = process_tree(run_dir.locked_by(cluster.data_dir / "run"))
+    pages = set().union(*(resident_pages(Path(f"/proc/{pid}")) for pid in pids))
+    return len(pages) * PAGE_BYTES / MIB
+
+
+def measure(title: str, cluster: LocalCluster) -> None:
     starts, stops = [], []
     for _ in range(STARTS):
         starts.append(duration_s(cluster.up))
         stops.append(duration_s(cluster.down))
-    first, rest, down = starts[0], statistics.median(starts[1:]), statistics.median(stops)
-    print(f"{title}: up to Ready: first {first:.2f} s, again {rest:.2f} s; down {down:.2f} s")
+    record(f"later start, {title}", "s", starts[1:])
+    record(f"stop, {title}", "s", stops)
     with running(cluster):
         for name in ("store-1", "apiserver", "controller"):
-            recovery_s = statistics.median(restart_s(cluster, name) for _ in range(KILLS))
-            print(f"{title}: {name} ready again after kill -9: {recovery_s * 1e3:.0f} ms")
+            restarts = [restart_s(cluster, name) for _ in range(KILLS)]
+            record(f"restart of a killed {name}, {title}", "s", restarts)
         memory = cluster.memory_mib()
         summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
-        print(f"{title}: idle memory MiB: {summary}; in all {sum(memory.values()):.0f}")
-        one_by_one = [start_latency_s(cluster, f"one-{i}") for i in range(PODS)]
-        print(
-            f"{title}: pod created to running (process runtime), one at a time:"
-            f" p50 {statistics.median(one_by_one) * 1e3:.0f} ms,"
-            f" max {max(one_by_one) * 1e3:.0f} ms"
-        )
+        print(f"{title}: PSS in MiB: {summary}; in all {sum(memory.values()):.0f}")
+        one_by_one = [start_latency_s(cluster, f"one-{i}") * 1e3 for i in range(PODS)]
+        record(f"pod start, {title}", "ms", one_by_one)
         cluster.kubectl("delete", "pods", "--all", "--wait=false")
         settles = asyncio.run(settle_s(cluster))
         print(

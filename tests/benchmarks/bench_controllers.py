@@ -20,7 +20,6 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-import ratios
 import uvloop
 from bench_apiserver import cpu_s
 from controller_load import (
@@ -46,6 +45,7 @@ from pybernetes.api.core_v1 import PersistentVolumeClaim
 from pybernetes.client.kinds import Kind, T
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
+from tests.benchmarks.results import record, version
 from tests.support import interpreter
 from tests.support.local_cluster import memory_mib
 
@@ -188,7 +188,7 @@ SCENARIOS: dict[str, tuple[str, Callable[[BenchEnv, Start], Coroutine[Any, Any, 
     "statefulset": (f"a StatefulSet of {ORDINALS}, in order", run_statefulset),
     "cronjob": (f"the Jobs of {CRONJOBS} CronJobs that are due", run_cronjobs),
     "namespaces": (f"time to delete {NAMESPACES:,} namespaces", run_namespaces),
-    "idle": (f"all loops idle, for {IDLE_S:.0f} s", run_idle),
+    "idle": ("memory of idle controllers", run_idle),
 }
 """Each scenario's title and function. The function returns a measurement and CPU seconds."""
 
@@ -211,8 +211,8 @@ async def compare(scratch: Path, name: str, controllers: Mapping[str, Start], tu
     )
     print(f"{title}: {summary}", flush=True)
     if len(results) > 1:
-        values = [own / peer for (own, _), (peer, _) in zip(*results.values(), strict=True)]
-        ratios.record(title, "kube-controller-manager", values, higher_is_better=False)
+        sides = ([figure for figure, _ in each] for each in results.values())
+        record(title, unit, *sides, peer=list(controllers)[-1])
 
 
 IDLE: dict[str, tuple[type[Kind], Callable[[str], Json]]] = {
@@ -279,7 +279,8 @@ async def main() -> None:
     args = parser.parse_args()
     controllers: dict[str, Start] = {"ours": pybernetes_controller}
     if args.kube_controller_manager:
-        controllers["Kubernetes'"] = kube_controller_manager(args.kube_controller_manager)
+        peer = f"kube-controller-manager {version(args.kube_controller_manager)}"
+        controllers[peer] = kube_controller_manager(args.kube_controller_manager)
     print(f"# {interpreter.machine()}")
     with tempfile.TemporaryDirectory() as scratch:
         for name in args.only.split(","):

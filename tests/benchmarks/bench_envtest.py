@@ -6,17 +6,15 @@ Both sides are started with envtest's steps, and take turns after a warm-up.
 """
 
 import argparse
-import re
 import resource
 import shutil
-import statistics
 import tempfile
 import time
 from pathlib import Path
 
-import ratios
 from control_plane import BIN
 
+from tests.benchmarks.results import record, version
 from tests.support import interpreter
 from tests.support.envtest import Environment
 from tests.support.local_cluster import run
@@ -24,7 +22,6 @@ from tests.support.local_cluster import run
 CONFIG_MAP = {"metadata": {"name": "a"}}
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 NAMESPACE_POLL_S = 0.05
-TARGET = 0.3
 
 
 def children_cpu_s() -> float:
@@ -58,19 +55,17 @@ def main() -> None:
     theirs = Path(arguments.etcd), Path(arguments.kube_apiserver)
     if not all(map(shutil.which, theirs)):
         parser.error("needs etcd and kube-apiserver")
-    version = re.findall(r"1\.\d+", run(theirs[1], "--version"))[0]
-    print(f"{interpreter.machine()}; Kubernetes {version}")
+    release = version(theirs[1])
+    minor = release.rpartition(".")[0]
+    print(interpreter.machine())
     with tempfile.TemporaryDirectory() as directory:
-        assets = Path(run(BIN / "pybernetes", "envtest", version, "--bin-dir", directory).strip())
+        assets = Path(run(BIN / "pybernetes", "envtest", minor, "--bin-dir", directory).strip())
         sides = (assets / "etcd", assets / "kube-apiserver"), theirs
         _, *rounds = [[first_object(*each) for each in sides] for _ in range(1 + arguments.rounds)]
-    for index, (measure, target) in enumerate((("time", TARGET), ("CPU", None))):
+    for index, measure in enumerate(("time", "CPU")):
         pairs = [(own[index], other[index]) for own, other in rounds]
-        own_s, other_s = map(statistics.median, zip(*pairs, strict=True))
-        title = f"pybernetes envtest: {measure} to a first object"
-        print(f"{title}: ours {own_s:.2f} s, theirs {other_s:.2f} s")
-        values = [own / other for own, other in pairs]
-        ratios.record(title, "envtest", values, higher_is_better=False, target=target)
+        title = f"envtest: {measure} to a first object"
+        record(title, "s", *zip(*pairs, strict=True), peer=f"kube-apiserver {release}")
 
 
 if __name__ == "__main__":

@@ -16,9 +16,9 @@ import statistics
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import astuple, dataclass
 from functools import partial
+from pathlib import Path
 
 import orjson
-import ratios
 import uvloop
 from bench_apiserver import (
     PODS_PATH,
@@ -34,6 +34,7 @@ from control_plane import ControlPlane, running
 from http2_load import grpc_call, repeat, rest_get
 
 from pybernetes.services.apiserver.servicers.descriptors import message_class
+from tests.benchmarks.results import compare_with_baseline, record, version
 from tests.support import interpreter
 from tests.support.api_session import APPLY, MERGE
 from tests.support.local_cluster import memory_mib
@@ -143,59 +144,54 @@ async def gets(bench: Bench, clients: int) -> Result:
 class Case:
     title: str
     run: Callable[[Bench], Awaitable[Result]]
-    targets: dict[str, float]
-    """Target ratios by Result field: a minimum for rates, a maximum for costs."""
+    figures: tuple[str, ...] = ("per_s",)
+    """Fields of Result."""
 
 
 CASES = {
     "create": [
-        Case(
-            f"creates of unique {kind}, {n} clients",
-            partial(creates, clients=n, kind=kind),
-            {"per_s": 2.0},
-        )
+        Case(f"creates of unique {kind}, {n} clients", partial(creates, clients=n, kind=kind))
         for kind in CREATED
         for n in CLIENTS
     ],
     "update": [
-        Case(f"{title}, {CLIENTS[0]} clients", partial(updates, change=change), {"per_s": 2.0})
+        Case(f"{title}, {CLIENTS[0]} clients", partial(updates, change=change))
         for title, change in UPDATES.items()
     ],
-    "watch": [Case(f"{WATCHERS:,} watchers", watches, {"apiserver_us": 0.7, "p99_ms": 1.0})],
-    "get": [
-        Case(f"gRPC Get to protobuf GET, {n} clients", partial(gets, clients=n), {"per_s": 3.0})
-        for n in CLIENTS
-    ],
+    "watch": [Case(f"{WATCHERS:,} watchers", watches, ("apiserver_us", "p99_ms"))],
+    "get": [Case(f"gets, {n} clients", partial(gets, clients=n)) for n in CLIENTS],
 }
-FIGURES = {"per_s": "", "apiserver_us": ": CPU per event", "p99_ms": ": p99 latency"}
+FIGURES = {
+    "per_s": ("", "/s"),
+    "apiserver_us": (": CPU per event", "µs"),
+    "p99_ms": (": p99 latency", "ms"),
+}
+Report = Callable[..., None]
 
 
 def median(results: list[Result]) -> Result:
     return Result(*map(statistics.median, zip(*map(astuple, results), strict=True)))
 
 
-async def compare(case: Case, local: Bench, upstream: Bench, rounds: int) -> None:
-    """Print both sides' results, and record a ratio for each target."""
+async def compare(case: Case, local: Bench, upstream: Bench, rounds: int, report: Report) -> None:
     pairs = [(await case.run(local), await case.run(upstream)) for _ in range(rounds)]
     print(f"{case.title} (load average {os.getloadavg()[0]:.1f})")
     print(f"  ours   {median([own for own, _ in pairs])}")
     print(f"  theirs {median([peer for _, peer in pairs])}", flush=True)
-    for figure, target in case.targets.items():
-        ratios.record(
-            case.title + FIGURES[figure],
-            "kube-apiserver",
-            [getattr(own, figure) / getattr(peer, figure) for own, peer in pairs],
-            higher_is_better=figure == "per_s",
-            target=target,
-        )
+    for figure in case.figures:
+        suffix, unit = FIGURES[figure]
+        sides = ([getattr(each, figure) for each in side] for side in zip(*pairs, strict=True))
+        report(case.title + suffix, unit, *sides)
 
 
-async def measure(cases: list[Case], local: Bench, upstream: Bench, rounds: int) -> None:
+async def measure(
+    cases: list[Case], local: Bench, upstream: Bench, rounds: int, report: Report
+) -> None:
     for bench in (local, upstream):
         bench.server.request("POST", PODS_PATH, unique_pod(0))
         await creates(bench, 4)  # warm up both control planes
     for case in cases:
-        await compare(case, local, upstream, rounds)
+        await compare(case, local, upstream, rounds, report)
 
 
 async def create_pods(bench: Bench, count: int = 1_500) -> Result:
@@ -214,7 +210,8 @@ def worker_cost(rounds: int) -> None:
         def memory(title: str) -> None:
             pids = [process_tree(each.pid("apiserver")) for each in (one, two)]
             first, second = (sum(map(memory_mib, each)) for each in pids)
-            print(f"a further worker, {title}: {second - first:.0f} MiB more than {first:.0f} MiB")
+            record(f"one worker, {title}", "MiB", [first])
+            record(f"each further worker, {title}", "MiB", [second - first])
 
         memory("idle")
         runs = [
@@ -236,21 +233,26 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--workers", type=int, default=len(os.sched_getaffinity(0)))
     parser.add_argument("--worker-cost", action="store_true")
+    parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="replaces the peer")
     arguments = parser.parse_args()
     print(interpreter.machine())
     if arguments.worker_cost:
         worker_cost(arguments.rounds)
         return
-    peer = shutil.which(arguments.kube_apiserver)
-    if peer is None:
+    if arguments.baseline:
+        other = running(workers=arguments.workers, programs=arguments.baseline / ".venv/bin")
+        report: Report = compare_with_baseline
+    elif (peer := shutil.which(arguments.kube_apiserver)) is None:
         parser.exit(2, f"{arguments.kube_apiserver} not found: set KUBE_APISERVER to its binary\n")
-    if shutil.which("etcd") is None:
+    elif shutil.which("etcd") is None:
         parser.exit(2, "etcd not found in PATH: install it (Debian: etcd-server)\n")
+    else:
+        other, report = running(peer), partial(record, peer=f"kube-apiserver {version(peer)}")
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # a socket per watcher
-    with running(workers=arguments.workers) as local, running(peer) as upstream:
+    with running(workers=arguments.workers) as local, other as upstream:
         cases = [case for name in arguments.only for case in CASES[name]]
-        uvloop.run(measure(cases, local.bench(), upstream.bench(), arguments.rounds))
+        uvloop.run(measure(cases, local.bench(), upstream.bench(), arguments.rounds, report))
 
 
 if __name__ == "__main__":

@@ -4,28 +4,31 @@ Run: .venv/bin/python tests/benchmarks/bench_kube_scheduler.py [--nodes 5000] [-
 
 kube-scheduler is found on the PATH or set with --kube-scheduler=PATH. The schedulers take turns on
 one Pybernetes API server, with new pods and no client rate limit. Time is measured from the first
-binding to the last. The quickest comparison is `--only plain --pods 2000`.
+binding until every pod has its Scheduled Event.
+The quickest comparison is `--only plain --pods 2000`.
 """
 
 import argparse
+import asyncio
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
-import ratios
 import uvloop
 import yaml
 from bench_apiserver import cpu_s
-from controller_load import NAMESPACE, BenchEnv, bench_env, run_concurrently
+from controller_load import NAMESPACE, SETTLE_S, BenchEnv, bench_env, run_concurrently
 
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.machinery.resource import Json
 from pybernetes.testing.ports import free_port
+from tests.benchmarks.results import record, version
 from tests.support import interpreter
 from tests.support.builders import node_tree, pod_tree
 from tests.support.local_cluster import memory_mib
@@ -127,24 +130,43 @@ async def add_nodes(env: BenchEnv, count: int) -> None:
     await run_concurrently(env.client.patch(Node, f"node-{each}", ready) for each in range(count))
 
 
+async def bound_s(changes: AsyncIterator[Any], pods: int) -> list[float]:
+    """Return the time of each binding."""
+    times_s: dict[str, float] = {}
+    while len(times_s) < pods:
+        change = await anext(changes)
+        if change.type != "BOOKMARK" and change.object.spec.node_name:
+            times_s.setdefault(change.object.metadata.name, time.perf_counter())
+    return list(times_s.values())
+
+
+async def scheduled_events(changes: AsyncIterator[Any], pods: int) -> list[str]:
+    """Wait for each pod's Event, and return their names. A dropped Event causes a timeout."""
+    names: list[str] = []
+    while len(names) < pods:
+        async with asyncio.timeout(SETTLE_S):
+            while (change := await anext(changes)).type != "ADDED":
+                pass
+        if change.object.reason == "Scheduled":
+            names.append(change.object.metadata.name)
+    return names
+
+
 async def measure(env: BenchEnv, start: Start, pod: Callable[[int], Json], pods: int) -> float:
     """Print a scheduler's measurements; return its throughput in pods per second."""
     await env.fill(Pod, (pod(each) for each in range(pods)))
-    async with env.events(Pod) as events:
+    async with env.events(Pod) as changes, env.events(Event) as events:
         with running(env, start) as pid:
-            placed, started_s = set[str](), 0.0
-            async for event in events:
-                if event.type != "BOOKMARK" and event.object.spec.node_name:
-                    started_s = started_s or time.perf_counter()
-                    placed.add(event.object.metadata.name)
-                    if len(placed) == pods:
-                        break
-            rate = pods / (time.perf_counter() - started_s)
+            times_s, names = await asyncio.gather(
+                bound_s(changes, pods), scheduled_events(events, pods)
+            )
+            rate = pods / (time.perf_counter() - times_s[0])
             each_ms = 1000 * cpu_s(pid) / pods
             memory = memory_mib(pid)
     await run_concurrently(
-        env.client.delete(Pod, name, NAMESPACE, grace_period_s=0) for name in placed
+        env.client.delete(Pod, f"pod-{each}", NAMESPACE, grace_period_s=0) for each in range(pods)
     )
+    await run_concurrently(env.client.delete(Event, name, NAMESPACE) for name in names)
     print(f"  {rate:7.0f} pods/s  {each_ms:6.2f} ms of CPU each, start included  {memory:5.0f} MiB")
     return rate
 
@@ -165,17 +187,15 @@ async def main() -> None:
         async with bench_env(Path(directory) / "api") as env:
             await add_nodes(env, args.nodes)
             for case in args.only.split(","):
-                title = f"binding {args.pods:,} {case} pods to {args.nodes:,} nodes"
+                title = f"{args.pods:,} {case} pods on {args.nodes:,} nodes"
                 print(title)
                 rounds = [
                     [await measure(env, start, CASES[case], args.pods) for start in starts]
                     for _ in range(args.rounds)
                 ]
                 if args.kube_scheduler:
-                    values = [own / peer for own, peer in rounds]
-                    ratios.record(
-                        title, "kube-scheduler", values, higher_is_better=True, target=3.0
-                    )
+                    peer = f"kube-scheduler {version(args.kube_scheduler)}"
+                    record(title, "/s", *zip(*rounds, strict=True), peer=peer)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """A cluster of several machines: joining, idle memory, VXLAN, a rolling upgrade, and failover.
 
-Needs root, ip, nft, kubectl, busybox, iperf3, etcd and etcdctl. docs/performance.md has the method.
+Needs root, ip, nft, kubectl, busybox, iperf3, etcd and etcdctl.
 """
 
 import argparse
@@ -24,6 +24,7 @@ from typing import NamedTuple
 import numpy
 
 import pybernetes
+from tests.benchmarks.results import record, version
 from tests.support.machines import clusters
 from tests.support.machines.api import CONFIGMAPS, FAILURES, NODES, Api, connect
 from tests.support.machines.chaos.workload import WEB, WEB_PORT, web
@@ -119,6 +120,7 @@ def resident_pages(process: Path) -> set[int]:
 def memory(cluster: HaCluster) -> None:
     print(f"Memory of all processes of a machine without pods, after {IDLE_S:g} s")
     time.sleep(IDLE_S)
+    by_role: dict[str, list[float]] = {"control plane": [], "worker": []}
     for machine in cluster.machines:
         processes = [machine.path(f"/proc/{pid}") for pid in machine.pids()]
         resident_bytes = len(set().union(*map(resident_pages, processes))) * PAGE_BYTES
@@ -129,6 +131,9 @@ def memory(cluster: HaCluster) -> None:
             f"{resident_bytes / MIB:.0f} MiB; PSS {pss / MIB:.0f} MiB beside the other machines"
         )
         report(f"{machine.name}, {role}", figure)
+        by_role[role].append(resident_bytes / MIB)
+    for role, sizes in by_role.items():
+        record(f"idle memory of a machine: {role}", "MiB", sizes)
 
 
 # VXLAN.
@@ -343,9 +348,10 @@ def failover(kills: int) -> None:
                     failovers[store].append(asyncio.run(kill_under_load(cluster, leader)))
                 cluster.start(leader)
     for store, group in failovers.items():
-        report(f"{store}: pause of writes", spread([each.pause_s for each in group], "s"))
         report(f"{store}: slowest write", spread([each.slowest_s for each in group], "s"))
         report(f"{store}: failed writes", f"{sum(each.failed for each in group)} in all")
+    pauses = ([each.pause_s for each in failovers[store]] for store in STORES)
+    record("write pause in a failover", "s", *pauses, peer=f"etcd {version('etcd')}")
 
 
 def main() -> None:

@@ -8,7 +8,6 @@ import asyncio
 import os
 import resource
 import shutil
-import statistics
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -16,6 +15,7 @@ from typing import Any
 
 from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, until, wrk
 
+from tests.benchmarks.results import record
 from tests.support.network_policies import app
 
 PODS_PER_NAMESPACE = 500
@@ -92,7 +92,9 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
     for title, address in targets.items():
         cases = {"policies": True, "none": False}
         samples = {name: partial(sample, address, enabled) for name, enabled in cases.items()}
-        compare(f"new connections with {POLICY_COUNT:,} policies, {title}", samples, rounds)
+        name = f"connection rate with {POLICY_COUNT:,} policies, {title}"
+        pairs = zip(*compare(name, samples, rounds), strict=True)
+        record(name, "%", [100 * filtered / plain for filtered, plain in pairs])
     running.request("DELETE", POLICIES)
 
 
@@ -101,14 +103,14 @@ def changes(running: Lab, rounds: int, seconds: int) -> None:
     namespace.
     """
 
-    def cost_ms(change: Callable[[int], object]) -> float:
+    def costs_ms(change: Callable[[int], object]) -> list[float]:
         costs = []
         for number in range(CHANGES):
             before_s = cpu_s(running.proxy_pid)
             change(number)
             until(partial(is_idle, [before_s], before_s))
             costs.append(cpu_s(running.proxy_pid) - before_s)
-        return statistics.median(costs) * 1000
+        return [1000 * each for each in costs]
 
     def is_idle(readings: list[float], before_s: float) -> bool:
         readings.append(cpu_s(running.proxy_pid))
@@ -142,10 +144,8 @@ def changes(running: Lab, rounds: int, seconds: int) -> None:
             peer = {"podSelector": app(f"p{i + 1}")}
             add_policy(running, f"n{i}", app(f"p{i}"), peer, 80, namespace)
         settle(running)
-        policy_ms, pod_ms = cost_ms(change_policy), cost_ms(change_pod)
-        print(
-            f"  among {total:5,} policies and pods: policy {policy_ms:.2f} ms, pod {pod_ms:.2f} ms"
-        )
+        for name, change in (("policy", change_policy), ("pod", change_pod)):
+            record(f"CPU for a changed {name} among {total:,}", "ms", costs_ms(change))
 
 
 ROWS = {"connections": (connections, ("nginx", "wrk")), "changes": (changes, ())}

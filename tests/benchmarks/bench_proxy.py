@@ -17,7 +17,6 @@ from collections.abc import Callable
 from functools import cached_property, partial
 from ipaddress import IPv4Address
 
-import ratios
 from network_lab import (
     CORES,
     SERVER_CORE,
@@ -32,6 +31,7 @@ from network_lab import (
     wrk,
 )
 
+from tests.benchmarks.results import record, version
 from tests.support import interpreter
 from tests.support.local_cluster import run
 
@@ -101,14 +101,16 @@ class Bench:
         config = self.lab.file("nginx.conf", NGINX.format(directory=self.lab.directory))
         return self.lab.start("nginx", "-e", "stderr", "-c", config, pod=self.backend)
 
-    def against(self, title: str, peer: str, pid: int, *loads: Callable[[], float]) -> list[float]:
+    def against(
+        self, title: str, peer: str, pid: int, *loads: Callable[[], float]
+    ) -> list[list[float]]:
         servers = {
             "pybernetes": partial(measure, self.lab.proxy_pid, loads[0]),
             peer: partial(measure, pid, loads[1]),
         }
         return compare(title, servers, self.rounds)
 
-    def http(self, title: str, *flags: str) -> list[float]:
+    def http(self, title: str, *flags: str) -> list[list[float]]:
         """Benchmark HTTP.
 
         The backend must see the client's IP through a Service, and the node's through HAProxy.
@@ -124,7 +126,7 @@ class Bench:
     def connections(self) -> None:
         rounds = self.http("new connections, source address kept", "-H", "Connection: close")
         title = "new connections through a Service"
-        ratios.record(title, "HAProxy", rounds, higher_is_better=True, target=1.0)
+        record(title, "/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
 
     def requests(self) -> None:
         self.http("keep-alive requests, source address kept")
@@ -144,7 +146,7 @@ class Bench:
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
         rounds = self.against("bulk transfer, MB", "HAProxy", haproxy, *loads)
         title = "bulk transfer through a Service"
-        ratios.record(title, "HAProxy", rounds, higher_is_better=True, target=3.0)
+        record(title, "MB/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
 
     def coredns(self, address: str, *, is_pinned: bool) -> int:
         corefile = self.lab.file("Corefile", COREFILE.format(address=address, spec=self.lab.spec))
@@ -161,7 +163,7 @@ class Bench:
         self.lab.pin_proxy(CORES)
         rounds = self.against("DNS queries from the host, on all cores", "CoreDNS", coredns, *loads)
         self.lab.pin_proxy([SERVER_CORE])
-        ratios.record("DNS queries", "CoreDNS", rounds, higher_is_better=True, target=2.0)
+        record("DNS queries", "/s", *rounds, peer=f"CoreDNS {version('coredns')}")
 
     def pod_dns(self) -> None:
         self.add_services(DNS_SERVICES)

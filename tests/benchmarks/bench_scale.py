@@ -19,6 +19,7 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
+from tests.benchmarks.results import record
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, running
 
@@ -53,28 +54,30 @@ async def measure(cluster: LocalCluster, pods: int, preloaded: int) -> None:
             await fill(client, spec, preloaded)
             await settled(cluster)
             report(f"{preloaded:,} pods that run are known to all", started_s)
-        await work(cluster, client, pods)
+        size = f"{pods:,} pods on {cluster.simulated_nodes:,} nodes"
+        size += f", beside {preloaded:,}" if preloaded else ""
+        await work(cluster, client, pods, size)
         await settled(cluster)
         used = CpuUsage.now(cluster)
         await asyncio.sleep(IDLE_S)
         print(f"idle, CPU in a second: {CpuUsage.now(cluster).since(used, each=IDLE_S)}")
     memory = cluster.memory_mib()
     summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
-    print(f"memory MiB: {summary}; in all {sum(memory.values()):.0f}", flush=True)
+    print(f"memory MiB: {summary}")
+    record(f"memory with {size}", "MiB", [sum(memory.values())])
 
 
-async def work(cluster: LocalCluster, client: ObjectsClient, pods: int) -> None:
+async def work(cluster: LocalCluster, client: ObjectsClient, pods: int, size: str) -> None:
     """Create a Deployment and restart it with a rolling update."""
     used, started_s = CpuUsage.now(cluster), time.perf_counter()
     await client.create(Deployment, deployment("web", pods), NAMESPACE)
     await rolled_out(client, "web")
-    rate = pods / (time.perf_counter() - started_s)
-    report(f"{pods:,} pods from created to Running ({rate:.0f}/s)", started_s)
+    record(f"start of {size}", "s", [time.perf_counter() - started_s])
     print(f"CPU for each: {CpuUsage.now(cluster).since(used, each=pods)}", flush=True)
     used, started_s = CpuUsage.now(cluster), time.perf_counter()
     await client.patch(Deployment, "web", restarted("now"), NAMESPACE)
     await rolled_out(client, "web")
-    report("rolled over", started_s)
+    record(f"rolling update of {size}", "s", [time.perf_counter() - started_s])
     print(f"CPU for each: {CpuUsage.now(cluster).since(used, each=pods)}", flush=True)
 
 

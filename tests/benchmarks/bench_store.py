@@ -22,12 +22,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import ratios
 import store_load as load
 import uvloop
 from store_load import Measurement, Servers
 
 from pybernetes.cluster.ports import free_port
+from tests.benchmarks.results import compare_with_baseline, record, version
 from tests.support import interpreter
 
 ROOT = Path(__file__).parents[2]
@@ -140,12 +140,11 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
     """Measure the servers in turn; print each one's best result and the ratio to etcd."""
     section = SECTIONS[name]
     for clients in section.clients:
-        best: dict[str, Measurement] = {}
+        runs: dict[str, list[Measurement]] = {each.name: [] for each in servers}
         for _ in range(rounds or (1 if quick else section.rounds)):
             for server in servers:
-                figure = uvloop.run(section.measure(server, clients, quick))
-                if server.name not in best or figure.rate > best[server.name].rate:
-                    best[server.name] = figure
+                runs[server.name].append(uvloop.run(section.measure(server, clients, quick)))
+        best = {side: max(each, key=lambda run: run.rate) for side, each in runs.items()}
         store, peer = best["ours"], best["etcd"]
         baseline = best.get("baseline")
         print(
@@ -158,14 +157,21 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
             + (f"  {store.rate / baseline.rate:.2f} of the baseline" if baseline else ""),
             flush=True,
         )
+        if name == "put" and clients > 1:
+            title = (
+                f"{clients} clients' puts on {'one member' if members == 1 else 'three members'}"
+            )
+            rates = ([each.rate for each in runs[side]] for side in ("ours", "etcd"))
+            record(title, "/s", *rates, peer=f"etcd {version('etcd')}")
 
 
 def one_client(servers: list[Servers], rounds: int) -> None:
     """Record the ratio of one client's puts to etcd's in each round."""
     rates = [uvloop.run(load.alternating_puts(servers)) for _ in range(rounds)]
-    values = [each["ours"] / each["etcd"] for each in rates]
-    title = "one client's puts on one member"
-    ratios.record(title, "etcd", values, higher_is_better=True, target=1.0)
+    title, ours = "one client's puts on one member", [each["ours"] for each in rates]
+    record(title, "/s", ours, [each["etcd"] for each in rates], peer=f"etcd {version('etcd')}")
+    if "baseline" in rates[0]:
+        compare_with_baseline(title, "/s", ours, [each["baseline"] for each in rates])
 
 
 def snapshots(directory: Path) -> None:
@@ -192,8 +198,7 @@ def main() -> None:
     only = arguments.only.split(",")
     if shutil.which("etcd") is None:
         raise SystemExit("etcd is not on the PATH (apt-get install etcd-server)")
-    version = subprocess.run(("etcd", "--version"), capture_output=True, text=True, check=True)
-    print(f"{interpreter.machine()}, {version.stdout.splitlines()[0]}")
+    print(interpreter.machine())
     print("members, what, clients: ours, etcd, ratio | p50 ms: ours, etcd, ratio | p99 | CPU us/op")
     for members in map(int, arguments.members.split(",")):
         names = [name for name in only if name in SECTIONS and members in SECTIONS[name].members]

@@ -22,6 +22,7 @@ import grpc
 import uvloop
 
 from pybernetes.transport import Channel, Server, light
+from tests.benchmarks.results import record
 from tests.support import interpreter
 
 MESSAGE = b"x" * 64
@@ -161,10 +162,9 @@ async def compare(scale: float) -> None:
                 figures = f"{cost.per_s:12,.0f}{cost.server_us:11.1f}{cost.client_us:11.1f}"
                 print(f"{label:20}{server:>8}{client:>8}{figures}")
         grpcio, h2 = costs[label, "grpcio", "grpcio"], costs[label, "h2", "h2"]
-        print(
-            f"{'':20}ours: {h2.per_s / grpcio.per_s:.1f} times the calls,"
-            f" {grpcio.server_us / max(h2.server_us, 0.1):.1f} times less server CPU"
-        )
+        peer = f"grpcio {grpc.__version__}"
+        record(f"gRPC, {label}", "/s", [h2.per_s], [grpcio.per_s], peer=peer)
+        record(f"gRPC, {label}: server CPU", "µs", [h2.server_us], [grpcio.server_us], peer=peer)
 
 
 def main() -> None:

@@ -155,10 +155,12 @@ def measure(pid: int, load: Callable[[], float]) -> Sample:
     return Sample(count / (time.perf_counter() - started_s), (cpu_s(pid) - used_s) / count)
 
 
-def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int) -> list[float]:
+def compare(
+    title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int
+) -> list[list[float]]:
     """Print the medians of alternating rounds, and of the first server's ratio to the second.
 
-    Return the ratio of their rates in each round.
+    Return the rates of both in each round.
     """
     samples: dict[str, list[Sample]] = {name: [] for name in servers}
     for number in range(rounds):
@@ -175,7 +177,7 @@ def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int
     by_cpu = statistics.median(peer.cpu_s / own.cpu_s for own, peer in pairs)
     median = statistics.median(by_rate)
     print(f"  {'ratio':12}{median:12.2f}   {by_cpu:10.2f} per CPU second", flush=True)
-    return by_rate
+    return [[each.per_s for each in side] for side in samples.values()]
 
 
 def _pid_of(marker: str) -> int:
