@@ -17,6 +17,7 @@ from pybernetes.client.kubeconfig import Access
 from pybernetes.client.rest import Rest, path_of
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
+from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import errors
 from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
@@ -89,7 +90,9 @@ async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
         query = {"sealed": request.sealed}
     path = path_of(Pod.resource, request.namespace, request.pod, "log")
     body = (await rest.request("GET", path, query, timeout_s=TIMEOUT_S)).body
-    lines = (each.decode(errors="replace") for each in body.splitlines()[-LOG_LINES:])
+    lines = (
+        strip_escapes(each.decode(errors="replace")) for each in body.splitlines()[-LOG_LINES:]
+    )
     return tuple(_format_line(line, len([*repeats])) for line, repeats in groupby(lines))
 
 

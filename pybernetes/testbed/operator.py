@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from pybernetes.client.connection import Connection
 from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 
@@ -55,10 +56,6 @@ LAST_ROUND_S = 5.0
 """The least time for the cluster to settle, so that it is not blamed for a busy operator."""
 OUTPUT_BYTES_MAX = 1 << 20
 LINES_SHOWN, LINE_CHARS_MAX, REQUESTS_SHOWN = 40, 500, 10
-TERMINAL_ESCAPE = re.compile(
-    r"\x1b(\[[0-?]*[ -/]*[@-~]?|[\]PX^_][^\x07\x1b\n]*(\x07|\x1b\\)?|[ -/]*[0-~]?)"
-)
-"""A control sequence, control string or other escape sequence of ECMA-48, or the start of one."""
 
 Command = Sequence[str | os.PathLike[str]]
 
@@ -140,7 +137,7 @@ class Operator:
     @property
     def output(self) -> str:
         """The last megabyte of standard output and standard error, of all its runs, as text."""
-        return TERMINAL_ESCAPE.sub("", self._output.decode(errors="replace"))
+        return strip_escapes(self._output.decode(errors="replace"))
 
     async def start(self, timeout_s: float = CONNECT_S, *, admin: Connection | None = None) -> None:
         """Start a process, and wait for its first request and its ports. Raises OperatorError.

@@ -12,6 +12,7 @@ from pybernetes.api.core_v1 import (
     Pod,
     Secret,
 )
+from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions, names
 
 from . import probes
@@ -81,7 +82,8 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     code = end.exit_code
     meaning = _EXIT_CODES.get(code) or _SIGNALS.get(code)
     exit_text = f"with code {code}" + (f" ({meaning})" if meaning else "")
-    evidence = [*restarts, *([f"Termination message: {end.message.strip()}"] * bool(end.message))]
+    message = strip_escapes(end.message).strip()  # it may be the end of the log
+    evidence = [*restarts, *([f"Termination message: {message}"] * bool(message))]
     logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] * is_running))
     step = f"Look for the error in the container's log: {logs}"
     if _is_final(run):

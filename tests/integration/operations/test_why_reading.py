@@ -92,7 +92,7 @@ async def test_logs_are_bounded_in_number_and_length(cluster):
         pod(
             "noisy",
             "node-1",
-            r"seq 100; yes same | head -3; printf '\377\n'; printf '%010000d\n' 0",
+            r"seq 100; yes same | head -3; printf '\033[31m\377\033[2J\n'; printf '%010000d\n' 0",
         )
     )
     pyb.wait(Pod, "noisy", lambda with_logs: with_logs.status.phase == "Succeeded")
