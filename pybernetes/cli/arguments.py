@@ -5,12 +5,13 @@
 
 import argparse
 import os
-from collections.abc import Awaitable, Callable
+import shlex
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
-from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster import data_dirs, hints, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.transports import VARIABLE, Pair, chosen_pair
 
@@ -22,6 +23,10 @@ POD_KINDS = ("pod", "pods", "po")
 
 Run = Callable[[argparse.Namespace], int]
 """Runs a command, and returns the exit code. Raises ClusterError."""
+
+
+class NotRunningError(ClusterError):
+    """The selected cluster is missing or down, so the user may have meant another."""
 
 
 class Commands:
@@ -112,7 +117,7 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
     directory = data_dir(arguments)
     spec = data_dirs.cluster_in(directory)
     if spec is None:
-        raise ClusterError(
+        raise NotRunningError(
             f"there is no cluster in {directory}; create one with `pybernetes up`"
             + other_users_cluster(arguments)
         )
@@ -123,6 +128,22 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
     except ValueError as error:
         raise ClusterError(str(error)) from error
     return spec
+
+
+def own_clusters(arguments: argparse.Namespace, words: Sequence[str]) -> str:
+    """Return the command `words` for each running cluster of the user, or an empty string."""
+    if arguments.data_dir is not None:
+        return ""
+    commands = hints.for_running_clusters(shlex.join(without_selection(words)))
+    return "\n  ".join(("\nFor a cluster that is running:", *commands)) if commands else ""
+
+
+def without_selection(words: Sequence[str]) -> list[str]:
+    """Return a command without --name and --data-dir."""
+    parser = argparse.ArgumentParser(add_help=False)
+    for flag in ("--name", "--data-dir"):
+        parser.add_argument(flag)
+    return parser.parse_known_args(words)[1]
 
 
 def other_users_cluster(arguments: argparse.Namespace) -> str:
@@ -154,7 +175,9 @@ def running(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster if it is up. Raises ClusterError."""
     spec = existing(arguments)
     if run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run):
-        raise ClusterError(f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`")
+        raise NotRunningError(
+            f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`"
+        )
     return spec
 
 

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pybernetes.cluster import data_dirs
+from pybernetes.cluster import data_dirs, hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.names import PORT_MAX
 
@@ -45,17 +45,21 @@ def _console(arguments: argparse.Namespace) -> int:
         raise ClusterError("--kubeconfig cannot be combined with --name or --data-dir")
     else:
         credentials = data_dirs.expand(arguments.kubeconfig)
+    from pybernetes.cluster import current
     from pybernetes.console import app
 
-    from .why.report import addresses_of, local_cluster
+    from .why.report import addresses_of
 
+    if isinstance(credentials, Path):
+        spec = current.of_kubeconfig(credentials, arguments.context)
     ports = (DEFAULT_PORT, 0) if arguments.port is None else (arguments.port,)
     options = app.Options(
         credentials,
         arguments.context,
         ports,
         not arguments.no_browser,
-        lambda access: addresses_of(spec or local_cluster(access)),
+        addresses_of(spec),
+        partial(hints.with_flag, flag=hints.flag_for(spec.data_dir) if spec else ""),
     )
     try:
         app.run(options, partial(print, flush=True))

@@ -7,7 +7,7 @@ from pybernetes.cluster.spec import load
 from pybernetes.operations.machines import local
 from pybernetes.operations.up import purge, stop
 
-from .arguments import Commands, data_dir, existing, other_users_cluster
+from .arguments import Commands, data_dir, existing, other_users_cluster, own_clusters
 
 
 def add_command(commands: Commands) -> None:
@@ -18,14 +18,18 @@ def add_command(commands: Commands) -> None:
 
 def _down(arguments: argparse.Namespace) -> int:
     if load(directory := data_dir(arguments)) is None:
-        other = other_users_cluster(arguments)
+        other = other_users_cluster(arguments) + own_clusters(arguments, ["down"])
         print(f"There is no cluster in {directory}; nothing to stop.{other}")
         return 0
     spec = existing(arguments)
-    stop(spec, run_dir.locked_by(spec.run))
+    supervisor = run_dir.locked_by(spec.run)
+    stop(spec, supervisor)
     if arguments.purge:
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():
             print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
         purge(spec.data_dir)
-    print("The cluster is down." + ("" if arguments.purge else f" Data directory: {spec.data_dir}"))
+        print("The cluster is down.")
+    else:
+        other = "" if supervisor else own_clusters(arguments, ["down"])
+        print(f"The cluster is down. Data directory: {spec.data_dir}{other}")
     return 0

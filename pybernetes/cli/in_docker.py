@@ -9,16 +9,16 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryFile
 
-from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster import data_dirs, hints, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
 from pybernetes.operations.backup import locations
 from pybernetes.operations.in_docker import container as containers
 from pybernetes.operations.in_docker import engine, image, ports
-from pybernetes.operations.in_docker.container import DATA_VARIABLE, HOST_FILES, Container, Failed
+from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
 from pybernetes.operations.up import purge
 
 from . import backup, in_docker_up
-from .arguments import data_dir, existing
+from .arguments import data_dir, existing, without_selection
 
 ON_HOST = ("env", "kubeconfig", "console")
 """Commands that need only the host's copies of the cluster's files, and the forwarded ports."""
@@ -44,19 +44,11 @@ def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
             (in_docker_up.up if name == "up" else in_docker_up.restore)(container, arguments)
             return 0
         if name not in HANDLERS:
-            raise ClusterError(f"`pybernetes {name}` is not supported for a cluster in Docker")
+            raise ClusterError(f"`{name}` is not supported for a cluster in Docker")
         engine.require()
         return HANDLERS[name](container, arguments, without_selection(argv)) or 0
     except Failed as failure:
         return failure.code
-
-
-def without_selection(argv: Sequence[str]) -> list[str]:
-    """Return a command without --name and --data-dir: a container has one cluster."""
-    parser = argparse.ArgumentParser(add_help=False)
-    for flag in ("--name", "--data-dir"):
-        parser.add_argument(flag)
-    return parser.parse_known_args(argv)[1]
 
 
 def _run_in_container(container: Container, _: argparse.Namespace, command: list[str]) -> None:
@@ -66,9 +58,9 @@ def _run_in_container(container: Container, _: argparse.Namespace, command: list
 
 def _doctor(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
     if not container.is_running():  # check only the host, as if it had no cluster
-        os.environ[DATA_VARIABLE] = str(container.directory / "run" / "none")
-        arguments.name = arguments.data_dir = None
-        return int(arguments.command(arguments))
+        from pybernetes.operations.doctor import report
+
+        return report.run(None, arguments.outside, as_json=arguments.json)
     container.run(command)
     if not run_dir.locked_by(container.directory / "run"):
         raise ClusterError(NO_FORWARDER)
@@ -95,7 +87,7 @@ def _status(container: Container, arguments: argparse.Namespace, command: list[s
         for port, other in moved.items():
             print(f"Port {port} is not available on this machine; use {LOOPBACK}:{other}.")
         if not is_forwarding:
-            print(NO_FORWARDER)
+            print(hints.for_cluster(NO_FORWARDER, container.directory))
     return code or int(not is_forwarding)
 
 

@@ -32,7 +32,7 @@ def add_restart_flags(parser: argparse.ArgumentParser) -> None:
 def require_systemd(command: str) -> None:
     """Raise ClusterError unless this is root on a machine that runs systemd."""
     if os.geteuid() != 0:
-        raise ClusterError(f"`pybernetes {command}` needs root, and a cluster that root created")
+        raise ClusterError(f"`{command}` needs root, and a cluster that root created")
     if not service.BOOTED.is_dir():
         raise ClusterError(
             f"systemd is not running on this machine ({service.BOOTED} is missing); another init"

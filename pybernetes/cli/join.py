@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import data_dirs, forks, networks, ports, preflight, run_dir
+from pybernetes.cluster import data_dirs, forks, hints, networks, ports, preflight, run_dir
 from pybernetes.cluster.spec import CONTAINERD, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.names import PORT_MAX
@@ -79,7 +79,10 @@ def _join(arguments: argparse.Namespace) -> int:
     spec = _spec_to_register(arguments, saved, overrides, is_new=is_new)
     if is_new:
         if token is None:
-            raise ClusterError("--token: Required value; `pybernetes token create` prints one")
+            raise ClusterError(
+                "--token: Required value; `pybernetes token create` on a control-plane machine"
+                " prints one"
+            )
         _save_identity(spec, saved)
 
     def register() -> int:
@@ -90,7 +93,7 @@ def _join(arguments: argparse.Namespace) -> int:
         try:
             join.join(spec, invitation, frozenset(overrides if is_new else SPEC_FIELDS))
         except (ClusterError, OSError) as error:
-            print(f"pybernetes: {error}", file=sys.stderr)
+            print(hints.for_cluster(f"pybernetes: {error}", directory), file=sys.stderr)
             return REFUSED if isinstance(error, join.RefusedError) else 1
         return 0
 
@@ -122,7 +125,7 @@ def _spec_to_register(
             " cluster with `pybernetes down --purge`"
         )
     if not preflight.is_privileged():
-        raise ClusterError("`pybernetes join` needs root")
+        raise ClusterError("`join` needs root")
     if "api_port" in overrides and not arguments.control_plane:
         raise ClusterError("--api-port needs --control-plane")
     worker = not arguments.control_plane

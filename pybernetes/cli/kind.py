@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pybernetes.cluster import data_dirs, kubeconfig, preflight, rootless, run_dir
+from pybernetes.cluster import data_dirs, hints, kubeconfig, preflight, rootless, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component.rpc.transports import VARIABLE, Pair
 from pybernetes.machinery import durations, releases
@@ -58,7 +58,7 @@ def main(argv: Sequence[str]) -> int:
             _log(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
         arguments.command(arguments)
     except ClusterError as error:
-        print(f"ERROR: {error}", file=sys.stderr)
+        print(hints.for_cluster(f"ERROR: {error}", arguments.data_dir), file=sys.stderr)
         return 1
     return 0
 
@@ -80,7 +80,7 @@ def parse(argv: Sequence[str]) -> Arguments:
         else:
             has_value = any(flag.startswith(each) for flag in VALUE_FLAGS)  # or is abbreviated
             flags += [each, *islice(rest, int(has_value))]
-    defaults = Arguments(quiet=False, verbosity=0)
+    defaults = Arguments(quiet=False, verbosity=0, data_dir=None)  # set once the cluster is known
     return build_parser().parse_args([*words, *flags, *literal], defaults)
 
 
@@ -159,7 +159,7 @@ def _add_global(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> 
 
 def _log(arguments: Arguments, text: str) -> None:
     if not arguments.quiet or text.startswith("WARNING"):
-        print(text, file=sys.stderr, flush=True)
+        print(hints.for_cluster(text, arguments.data_dir), file=sys.stderr, flush=True)
 
 
 def _name(arguments: Arguments, configured: str = "") -> str:
@@ -182,6 +182,7 @@ def _existing(arguments: Arguments) -> ClusterSpec:
         each for each in data_dirs.find() if each.spec and each.spec.context == PREFIX + name
     )
     cluster = _clusters().get(name) or next(by_context, None)
+    arguments.data_dir = cluster and cluster.directory
     if cluster and data_dirs.is_in_docker(cluster.directory):
         raise ClusterError(f'cluster "{name}" runs in Docker; use `pybernetes load`')
     spec = load(cluster.directory) if cluster else None
@@ -216,7 +217,7 @@ def _create(arguments: Arguments) -> None:
         raise ClusterError(f"failed to create cluster: {file}: {reason}") from error
     name, target = _name(arguments, cluster.name), kubeconfigs.target(arguments.kubeconfig)
     config.node_names(name, cluster)  # checks the name
-    directory = data_dirs.directory_of(PREFIX + name)
+    directory = arguments.data_dir = data_dirs.directory_of(PREFIX + name)
     if directory.exists():
         text = f'node(s) already exist for a cluster with the name "{name}"'
         raise ClusterError(f"failed to create cluster: {text}")

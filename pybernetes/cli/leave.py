@@ -2,7 +2,7 @@
 
 import argparse
 
-from pybernetes.cluster import run_dir
+from pybernetes.cluster import hints, run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.machines import local
 from pybernetes.operations.up import stop
@@ -32,7 +32,7 @@ def _leave(arguments: argparse.Namespace) -> int:
     announce(has_stopped=True)
     leave.delete_credentials(spec)
     print(f"{spec.machine} has left the cluster. Its images and volumes are in {spec.data_dir};")
-    print("`pybernetes down --purge` deletes them.")
+    print(hints.for_cluster("`pybernetes down --purge` deletes them.", spec.data_dir))
     for replaced in sorted(spec.data_dir.glob("replaced.*")):
         print(f"{replaced} still has keys or store data from before a restore.")
     return 0

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pybernetes
-from pybernetes.cluster import data_dirs, forks
+from pybernetes.cluster import data_dirs, forks, hints
 from pybernetes.cluster.spec import ClusterError
 
-from .arguments import Commands, data_dir
+from .arguments import Commands, NotRunningError, data_dir, own_clusters
 
 COMMANDS = (
     *("up", "down", "backup", "restore", "recover", "rotate", "load", "images", "status", "why"),
@@ -24,6 +24,8 @@ COMMANDS = (
 
 Each is a module of this package with an `add_command` function.
 """
+READ_ONLY = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", "images")
+"""The commands that may take their cluster from the kubeconfig. All others never guess."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -46,7 +48,13 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stdout.flush()
         return code
     except (ClusterError, UnicodeError) as error:
-        print(f"pybernetes: {error}", file=sys.stderr)
+        message = str(error)
+        with suppress(ClusterError):  # the error is an invalid --name
+            if "data_dir" in arguments:
+                message = hints.for_cluster(message, data_dir(arguments))
+        if isinstance(error, NotRunningError):
+            message += own_clusters(arguments, words)
+        print(f"pybernetes: {message}", file=sys.stderr)
         return 1
     except BrokenPipeError:  # as in `pybernetes list | head -1`
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -66,6 +74,8 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
     is_in_docker = getattr(arguments, "in_docker", False)
     with suppress(ClusterError):  # the command reports an invalid directory, if it needs one
+        if words[0] in READ_ONLY:
+            _follow_kubeconfig(words[0], arguments)
         is_in_docker |= "data_dir" in arguments and data_dirs.is_in_docker(data_dir(arguments))
     if is_in_docker:
         from . import in_docker
@@ -78,6 +88,25 @@ def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
             " `pybernetes up --in-docker`"
         )
     return int(arguments.command(arguments))
+
+
+def _follow_kubeconfig(command: str, arguments: argparse.Namespace) -> None:
+    """Select kubectl's cluster if it is local, no flag selects one, and there is no default."""
+    if any(getattr(arguments, each, "") for each in ("name", "data_dir", "kubeconfig", "context")):
+        return
+    if data_dirs.exists(data_dirs.home()):
+        return
+    if command == "doctor":  # it must report the broken packages that `current` cannot import
+        from pybernetes.operations.doctor import checks, packages
+
+        if packages.checks()[0].status == checks.ERROR:
+            return
+    from pybernetes.cluster import current
+
+    spec = current.of_kubeconfig()
+    if spec and data_dirs.is_in_scope(spec.data_dir):
+        arguments.data_dir = str(spec.data_dir)
+        print(f"Using kubectl's current cluster: {hints.flag_for(spec.data_dir)}", file=sys.stderr)
 
 
 def _open_standard_streams() -> None:

@@ -4,11 +4,12 @@ import argparse
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
+from pybernetes.cluster import hints
 from pybernetes.cluster.pki import renewal
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError
 
-from .arguments import Commands, control_plane, seconds
+from .arguments import Commands, control_plane, data_dir, seconds
 
 if TYPE_CHECKING:
     from pybernetes.operations.rotation.procedure import Procedure
@@ -73,7 +74,7 @@ def _start(arguments: argparse.Namespace) -> int:
                 else ""
             )
             print(f"- Replace tokens that came from `kubectl create token`{copied}.")
-        print("- Run `pybernetes rotate finish`.")
+        print(hints.for_cluster("- Run `pybernetes rotate finish`.", spec.data_dir))
         return 0
 
     return _run(spec, arguments, start)
@@ -89,7 +90,7 @@ def _finish(arguments: argparse.Namespace) -> int:
             print("Nothing in the cluster is known to depend on the old keys.")
             return 0
         if dependents:
-            print(f"These may stop working:{dependents}")
+            print(hints.for_cluster(f"These may stop working:{dependents}", data_dir(arguments)))
         state = await procedure.finish()
         print(f"The old keys are no longer trusted: {', '.join(state.keys)}. Take a new backup.")
         return 0

@@ -1,16 +1,17 @@
 """The command `pybernetes status`."""
 
 import argparse
+import sys
 from dataclasses import asdict
 
 import orjson
 
-from pybernetes.cluster import control, plan
+from pybernetes.cluster import control, hints, plan
 from pybernetes.cluster.pki import renewal
 from pybernetes.operations import status
 from pybernetes.operations.machines import local
 
-from .arguments import Commands, existing, require_control_plane, run_async
+from .arguments import Commands, existing, own_clusters, require_control_plane, run_async
 
 
 def add_command(commands: Commands) -> None:
@@ -25,6 +26,8 @@ def _status(arguments: argparse.Namespace) -> int:
     cluster_status = status.observe(spec)
     if cluster_status is None:
         print("The cluster is down.")
+        if others := own_clusters(arguments, ["status"]):
+            print(others.lstrip(), file=sys.stderr)
         local.require_member(spec)
         return 1
     from pybernetes.cluster.pki import phases, rotation_state
@@ -48,16 +51,18 @@ def _status(arguments: argparse.Namespace) -> int:
         more |= {"kubernetes_version": spec.kubernetes_version, "feature_gates": spec.feature_gates}
         print(orjson.dumps({**cluster_status, **more, **machines, **reports}).decode())
         return 0
-    print(status.format_status(cluster_status), renewal.format_expiry(expiry), sep="\n")
-    if progress := phases.describe(rotation):
-        print(progress)
-    backup_lines = () if spec.worker else history.format_history(spec, backups)
     gates = f" ({spec.feature_gates})" if spec.feature_gates else ""
-    print(f"Kubernetes:   {spec.kubernetes_version}{gates}")
-    for line in (*backup_lines, *status.format_grpc(grpc).splitlines(), *status.format_urls(urls)):
-        print(line)
-    if machines:
-        print("", *listing.lines(machines), sep="\n")
+    lines = (
+        status.format_status(cluster_status),
+        renewal.format_expiry(expiry),
+        *filter(None, [phases.describe(rotation)]),
+        f"Kubernetes:   {spec.kubernetes_version}{gates}",
+        *(() if spec.worker else history.format_history(spec, backups)),
+        *status.format_grpc(grpc).splitlines(),
+        *status.format_urls(urls),
+        *(("", *listing.lines(machines)) if machines else ()),
+    )
+    print(hints.for_cluster("\n".join(lines), spec.data_dir))
     if arguments.verbose:
         print(details.format_details(reports))
     has_errors = any("error" in each for each in reports.values())

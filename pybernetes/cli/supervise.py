@@ -4,7 +4,7 @@ import argparse
 import os
 import sys
 
-from pybernetes.cluster import control, launch, programs, run_dir
+from pybernetes.cluster import control, hints, launch, programs, run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.machines import local
 from pybernetes.operations.systemd import service, unit
@@ -26,7 +26,7 @@ def _supervise(arguments: argparse.Namespace) -> int:
             service.enter(data_dir(arguments))
             local.require_member(existing(arguments))
         except ClusterError as error:
-            print(f"pybernetes: {error}", file=sys.stderr)
+            print(hints.for_cluster(f"pybernetes: {error}", data_dir(arguments)), file=sys.stderr)
             return unit.REFUSED
     saved = existing(arguments)
     if (supervisor := run_dir.locked_by(saved.run)) is not None:

@@ -3,7 +3,7 @@
 import argparse
 import os
 
-from pybernetes.cluster import run_dir
+from pybernetes.cluster import hints, run_dir
 from pybernetes.operations.systemd import service
 from pybernetes.operations.up import bring_up, require_spare_member
 
@@ -36,5 +36,5 @@ def _uninstall(arguments: argparse.Namespace) -> int:
     print(f"Removed {file}.", flush=True)
     if is_up:
         bring_up(directory, "", {}, arguments.timeout, force=True)
-        print("The cluster is still up; `pybernetes down` stops it.")
+        print(hints.for_cluster("The cluster is still up; `pybernetes down` stops it.", directory))
     return 0

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from pybernetes.cluster import data_dirs, networks, run_dir
+from pybernetes.cluster import data_dirs, hints, networks, run_dir
 from pybernetes.cluster.spec import (
     AUTOSCALING,
     BACKUP_SCHEDULE,
@@ -256,16 +256,15 @@ def _up(arguments: argparse.Namespace) -> int:
     except KeyboardInterrupt:
         saved = load(directory)
         if saved is not None and run_dir.locked_by(saved.run) is not None:
-            print(
-                "\nThe cluster is still starting; stop it with `pybernetes down`.", file=sys.stderr
-            )
+            note = "\nThe cluster is still starting; stop it with `pybernetes down`."
+            print(hints.for_cluster(note, directory), file=sys.stderr)
         raise
     if before and before.images != spec.images == "always":
         from pybernetes.operations.host_programs import warn_about_missing_images
 
         warn_about_missing_images(spec, before.images)
     for note in startup.notes(spec):
-        print(note)
+        print(hints.for_cluster(note, directory))
     if spec.node_cpu or spec.node_memory:
         from pybernetes.operations import node_sizes
 
@@ -276,7 +275,8 @@ def _up(arguments: argparse.Namespace) -> int:
         return 0
     announce(spec, started_s)
     if arguments.multi_machine:
-        print("To add a machine: pybernetes token create [--control-plane]")
+        note = "To add a machine: pybernetes token create [--control-plane]"
+        print(hints.for_cluster(note, directory))
     return 0
 
 

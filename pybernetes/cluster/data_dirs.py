@@ -13,6 +13,7 @@ from pybernetes.primitives.dataclass import dataclass
 from . import run_dir
 from .spec import CLUSTERS, CONTEXT, ISOLATED, ClusterError, ClusterSpec, load
 
+VARIABLE = "PYBERNETES_DATA_DIR"
 DEFAULT = "default"
 """The cluster that is used without --name. Its data directory is the home directory itself."""
 
@@ -50,8 +51,13 @@ class Found:
 
 def home() -> Path:
     """Return the home directory: $PYBERNETES_DATA_DIR or ~/.pybernetes."""
-    env_dir = os.environ.get("PYBERNETES_DATA_DIR")
+    env_dir = os.environ.get(VARIABLE)
     return resolve(env_dir) if env_dir else expand("~/.pybernetes")
+
+
+def is_in_scope(directory: Path) -> bool:
+    """Return whether a command may suggest a cluster: not one outside $PYBERNETES_DATA_DIR."""
+    return not os.environ.get(VARIABLE) or directory.is_relative_to(home())
 
 
 def expand(path: str | Path) -> Path:
@@ -95,6 +101,11 @@ def is_in_docker(directory: Path) -> bool:
     return os.path.exists(directory / IN_DOCKER)
 
 
+def exists(directory: Path) -> bool:
+    """Return whether a directory has a cluster, even a damaged one."""
+    return (directory / "cluster.json").exists() or is_in_docker(directory)
+
+
 def mirrored(directory: Path) -> ClusterSpec | None:
     """Return a cluster in Docker as the host sees it; None until it has started once.
 
@@ -116,7 +127,7 @@ def find() -> Iterator[Found]:
     names = sorted(each.name for each in clusters_dir.iterdir()) if clusters_dir.is_dir() else []
     for name in (DEFAULT, *names):
         directory = home() if name == DEFAULT else clusters_dir / name
-        if (directory / "cluster.json").exists() or is_in_docker(directory):
+        if exists(directory):
             seen.add(directory)
             yield _inspect(name, directory)
     for directory in sorted(run_dir.supervised() - seen):

@@ -102,7 +102,8 @@ def read(spec: ClusterSpec) -> Launch:
         return Launch()
     except (orjson.JSONDecodeError, KeyError, TypeError) as error:
         raise ClusterError(
-            f"{spec.run / FILE} is damaged; run `pybernetes down`, then `up` with your settings"
+            f"{spec.run / FILE} is damaged; run `pybernetes down`, then `pybernetes up` with your"
+            " settings"
         ) from error
 
 
@@ -123,6 +124,6 @@ def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None
         if launch.code and launch.settings.get(name, "") != value:
             detail = "with another value" if name in launch.settings else "without it"
             raise ClusterError(
-                f"{name}: this cluster is running {detail}; run `pybernetes down`, then `up` with"
-                " this variable"
+                f"{name}: this cluster is running {detail}; run `pybernetes down`, then"
+                " `pybernetes up` with this variable"
             )

@@ -416,7 +416,7 @@ def reconcile(
             flag = name.replace("_", "-")
             advice = "delete the cluster with `pybernetes down --purge`"
             if name == "nodes":
-                advice = "add machines with `pybernetes join`"
+                advice = "add machines with `pybernetes join` on each"
             raise ClusterError(
                 f"--{flag}: Invalid value: {new}: this cluster was created with {old}, which"
                 f" cannot be changed; {advice}"

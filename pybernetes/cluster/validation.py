@@ -27,8 +27,9 @@ NOT_ROOTLESS = (
 )
 ONE_MEMBER = (
     "has one store member on each machine; use --stores 1. To convert an existing cluster, run"
-    " `pybernetes backup FILE.tar.gz`, `down`, `restore FILE.tar.gz --stores 1`, `down`, and this"
-    " command again. See docs/backup.md"
+    " `pybernetes backup FILE.tar.gz`, `pybernetes down`,"
+    " `pybernetes restore FILE.tar.gz --stores 1`, `pybernetes down`, and this command again."
+    " See docs/backup.md"
 )
 
 
@@ -113,7 +114,7 @@ def validate_autoscaling(spec: ClusterSpec) -> None:
         return
     with _checking("--max-nodes", spec.max_nodes):
         for is_wrong, text in (
-            (spec.machine, "a multi-machine cluster grows with `pybernetes join`"),
+            (spec.machine, "a multi-machine cluster grows with `pybernetes join` on a new machine"),
             (spec.provider_id, "--provider-id identifies one node"),
             (spec.kind_nodes, "a kind cluster has the nodes of its config"),
             (not spec.nodes, "needs --nodes 1 or more; simulated groups have their own `max`"),

@@ -42,8 +42,10 @@ class Options:
     ports: tuple[int, ...]
     """Candidate ports; the first free one is used."""
     opens_browser: bool
-    components: Callable[[Access], Addresses]
-    """Finds the addresses of the controller and the proxy, whose reports the diagnosis uses."""
+    components: Addresses
+    """The addresses of the controller and the proxy, whose reports the diagnosis uses."""
+    hint: Callable[[str], str]
+    """Makes the `pybernetes` commands in a message select this cluster."""
 
 
 def run(options: Options, echo: Callable[[str], None]) -> None:
@@ -83,7 +85,7 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
     ) as clients:
         user = await _user(clients)
         async with TaskGroup() as tasks:
-            cluster = Cluster(clients, user, options.components(clients.access), tasks)
+            cluster = Cluster(clients, user, options.components, tasks, options.hint)
 
             def new_link() -> str:
                 return f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"

@@ -1,7 +1,7 @@
 """The context of every view and call: the user's clients, and the state that pages share."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from pybernetes.client.connection import Connection
 from pybernetes.client.rest import Response, path_of
@@ -27,15 +27,21 @@ class Cluster:
     """A connection to one cluster with one user's credentials."""
 
     def __init__(
-        self, clients: Connection, user: str, components: Addresses, tasks: asyncio.TaskGroup
+        self,
+        clients: Connection,
+        user: str,
+        components: Addresses,
+        tasks: asyncio.TaskGroup,
+        hint: Callable[[str], str] = str,
     ) -> None:
         """`tasks` is for work that outlives a channel. A task that fails ends the console."""
         self.rest = clients.rest
         self.server = clients.access.url
         self.namespace = clients.access.namespace
         self.user = user
+        self.hint = hint
         self.clock = SystemClock()
-        self.connection = ConnectionState(self.rest)
+        self.connection = ConnectionState(self.rest, hint)
         self.mirrors = Mirrors(self.rest, self.connection, tasks)
         sources = Sources(clients, components, self.connection, self.kinds, self.clock)
         self.live = Live(sources, tasks)

@@ -38,10 +38,11 @@ def is_transient(error: ApiError) -> bool:
 class ConnectionState:
     """Probes /readyz, which also fails when the store has no quorum."""
 
-    def __init__(self, rest: Rest) -> None:
+    def __init__(self, rest: Rest, hint: Callable[[str], str]) -> None:
         self.connected = True
         self.message = ""
         self._rest = rest
+        self._hint = hint
         self._changes = Changes()
         self._pages = 0
         self._is_wanted = asyncio.Event()
@@ -116,5 +117,5 @@ class ConnectionState:
         except (Unavailable, Timeout) as error:
             return error.message
         except ApiError:
-            return "it is not ready; see `pybernetes status`"
+            return self._hint("it is not ready; see `pybernetes status`")
         return ""

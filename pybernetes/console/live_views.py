@@ -8,7 +8,7 @@ import msgspec
 
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.diagnosis.core import diagnose
-from pybernetes.diagnosis.core.findings import Finding, Ref
+from pybernetes.diagnosis.core.findings import Finding, Ref, reworded
 from pybernetes.diagnosis.core.snapshot import BY_RESOURCE, FIELD_SELECTORS
 from pybernetes.machinery.resource import Json
 
@@ -27,7 +27,8 @@ async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[J
     """Yield the findings and the counts."""
     async with cluster.live.watch(scope.namespace) as watcher:
         async for namespace, findings in watcher.updates(scope.namespace):
-            yield health(watcher.model, namespace, watcher.logs.added_to(findings))
+            shown = reworded(watcher.logs.added_to(findings), cluster.hint)
+            yield health(watcher.model, namespace, shown)
 
 
 async def map_view(cluster: Cluster, scope: params.Searched) -> AsyncGenerator[Json, None]:
@@ -61,7 +62,8 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
             if mirror is not None and mirror.error:
                 raise mirror.error
             cards, obj = Cards(watcher.model, findings), snapshot.find(ref) or other.typed()
-            yield relations(cards, ref, obj, watcher.logs.added_to(explain()))
+            shown = reworded(watcher.logs.added_to(explain()), cluster.hint)
+            yield relations(cards, ref, obj, shown)
 
 
 class _Metadata(msgspec.Struct, frozen=True):

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from pybernetes.cluster import forks
+from pybernetes.cluster import forks, hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
 
@@ -82,6 +82,7 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
     except OSError as error:
         problem = f"check {', '.join(FLAGS.values())}: {error}"
     if problem:
+        problem = hints.for_cluster(problem, spec.data_dir)
         print(f"pybernetes: etcd at {spec.etcd_servers}: {problem}", file=sys.stderr)
     return int(bool(problem))
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client import KubeconfigError, connect
+from pybernetes.cluster import hints
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import ApiError
 from pybernetes.services.nodeagent.core.images.references import parse
@@ -28,8 +29,11 @@ def warn_about_missing_images(spec: ClusterSpec, images_before: str) -> None:
         "Warning: pods now run from their images (--images always). These ran this machine's"
         " programs, and do not start until their images are pulled or loaded:",
         *(f"  {each}" for each in (*missing[:NAMED_MAX], *more)),
-        "Run `pybernetes load IMAGE` on each machine, or go back with `pybernetes down`, then"
-        f" `pybernetes up --images {images_before}`.",
+        hints.for_cluster(
+            "On each machine, run `pybernetes load IMAGE`, or go back with `pybernetes down`, then"
+            f" `pybernetes up --images {images_before}`.",
+            spec.data_dir,
+        ),
         sep="\n",
         file=sys.stderr,
     )

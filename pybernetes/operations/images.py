@@ -36,8 +36,8 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
         raise ClusterError("--as is not supported with the cri runtime; use `ctr images tag`")
     if runtime == "process" and spec.images == "never":
         raise ClusterError(
-            "this cluster uses no images; to enable them, run `pybernetes down`, then `up"
-            " --images=auto`"
+            "this cluster uses no images; to enable them, run `pybernetes down`, then"
+            " `pybernetes up --images=auto`"
         )
     with _archive(source, may_be_file=may_be_file) as archive:
         match runtime:

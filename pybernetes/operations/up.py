@@ -185,14 +185,16 @@ def _start(
 def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:
     """Raise ClusterError for a change that a running cluster cannot apply."""
     if spec.machine != saved.machine:
-        raise ClusterError("--multi-machine: run `pybernetes down`, then `up` with this flag")
+        raise ClusterError(
+            "--multi-machine: run `pybernetes down`, then `pybernetes up` with this flag"
+        )
     for name in CHANGEABLE:
         old, new = getattr(saved, name), getattr(spec, name)
         is_ignored = name == "rootless_network" and spec.privileged
         if name not in ("nodes", *NODE_SIZE, *BACKUP_SCHEDULE) and new != old and not is_ignored:
             raise ClusterError(
                 f"{flag_of(name)}: Invalid value: {new}: this cluster is running with"
-                f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"
+                f" {old or 'none'}; run `pybernetes down`, then `pybernetes up` with this flag"
             )
 
 
@@ -279,7 +281,7 @@ def prepare(
         spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
     preflight.check(spec, listening)
     for name in launch.overridden(spec, os.environ):
-        print(f"Warning: {name} is ignored: `pybernetes up` sets this flag", file=sys.stderr)
+        print(f"Warning: {name} is ignored: `up` sets this flag", file=sys.stderr)
     spec.data_dir.chmod(0o700)  # the user may have created the directory
     if spec != saved:
         save(spec)

@@ -2,9 +2,8 @@
 
 import argparse
 import asyncio
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from functools import partial
-from pathlib import Path
 
 import orjson
 from google.protobuf.json_format import MessageToDict
@@ -13,11 +12,11 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.connection import Connection, connection_to, open_connection
 from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.client.resources import UnknownResource
-from pybernetes.cluster import data_dirs
+from pybernetes.cluster import data_dirs, hints
+from pybernetes.cluster.current import is_same_cluster, local_cluster
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.component.tls import TlsFiles
 from pybernetes.diagnosis import evidence, report
-from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, to_json
+from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, reworded, to_json
 from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
@@ -36,27 +35,6 @@ def addresses_of(spec: ClusterSpec | None) -> Addresses:
     """Return the addresses of a local cluster's components."""
     ports = spec.ports if spec else {}
     return {name: f"{LOOPBACK}:{ports[name]}" for name in COMPONENTS if name in ports}
-
-
-def local_cluster(access: Access) -> ClusterSpec | None:
-    """Return the cluster on this machine that a kubeconfig points to, if there is one."""
-    with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
-        for cluster in data_dirs.find():
-            if cluster.spec and not cluster.spec.worker and _is_same_cluster(cluster.spec, access):
-                return cluster.spec
-    return None
-
-
-def _is_same_cluster(spec: ClusterSpec, access: Access) -> bool:
-    """Compare the port and the CAs: a host has many names, and a CA rotation adds a CA."""
-    ca = access.tls.ca if isinstance(access.tls, TlsFiles) else access.tls
-    if ca is None or not access.target.endswith(f":{spec.api_port}"):
-        return False
-    return not _certificates(ca).isdisjoint(_certificates(spec.pki / "ca.crt"))
-
-
-def _certificates(path: Path) -> set[bytes]:
-    return set(b"".join(path.read_bytes().split()).split(b"-----ENDCERTIFICATE-----")) - {b""}
 
 
 def run(arguments: argparse.Namespace, kind: str, name: str) -> str:
@@ -142,7 +120,7 @@ async def _connect(
     named_cluster = control_plane(arguments) if is_named else None
     opening = open_connection(arguments.kubeconfig, context=arguments.context)
     connection = await resources.enter_async_context(opening)
-    if named_cluster and not _is_same_cluster(named_cluster, connection.access):
+    if named_cluster and not is_same_cluster(named_cluster, connection.access):
         raise ClusterError(f"the kubeconfig is not for the cluster in {named_cluster.data_dir}")
     return connection, named_cluster or local_cluster(connection.access)
 
@@ -237,6 +215,9 @@ class _Reporter:
             client = self._connection.client
             hinted = [await with_hint(spec, client, each) for each in diagnosis.findings]
             diagnosis = diagnosis._replace(findings=of_host(spec) + hinted)
+        if spec:
+            select = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))
+            diagnosis = diagnosis._replace(findings=reworded(diagnosis.findings, select))
         if self._json:
             tree: Json = {
                 "findings": [to_json(each) for each in diagnosis.findings],

@@ -1,7 +1,8 @@
 """Findings: a root cause, its evidence and the next step, as values, as JSON and as text."""
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import ClassVar, Final, Literal, NamedTuple, Protocol
 
 from pybernetes.api.meta_v1 import ObjectMeta
@@ -91,6 +92,19 @@ class Finding:
     """The last log lines, which the caller fills in from `wants_log` with `dataclasses.replace`."""
     also_affects: tuple[Ref, ...] = ()
     """Further Ingresses, Services and workloads with this cause, which are not in `chain`."""
+
+
+def reworded(findings: Iterable[Finding], change: Callable[[str], str]) -> list[Finding]:
+    """Return the findings with a function applied to their messages, but not to their logs."""
+    return [
+        replace(
+            each,
+            summary=change(each.summary),
+            evidence=tuple(map(change, each.evidence)),
+            next=change(each.next),
+        )
+        for each in findings
+    ]
 
 
 def to_json(finding: Finding) -> Json:

@@ -193,7 +193,7 @@ def _files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
 
 
 def _header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
-    foreign = "this is not an archive of `pybernetes backup`"
+    foreign = "this is not a backup archive"
     try:
         info = tarfile.TarInfo.frombuf(block, "utf-8", "replace")
     except tarfile.HeaderError:

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from pybernetes.cluster import launch, networks, ports, preflight, run_dir
+from pybernetes.cluster import hints, launch, networks, ports, preflight, run_dir
 from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.component.clock import SystemClock
@@ -101,7 +101,8 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     if original.etcd_servers and not spec.etcd_servers:
         print("The cluster now uses the built-in store, not etcd.")
     if original.backup_to and not spec.backup_to:
-        print("The backup schedule is not restored; set it with `pybernetes up --backup-to`.")
+        note = "The backup schedule is not restored; set it with `pybernetes up --backup-to`."
+        print(hints.for_cluster(note, directory))
     return spec
 
 

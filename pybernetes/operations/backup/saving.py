@@ -66,7 +66,7 @@ def check_replaceable(target: Destination, name: str) -> str:
         return ""
     if (time := archive.time_of(head)) is None:
         raise ClusterError(
-            f"{target.url(name)} exists and is not an archive of `pybernetes backup`; delete it,"
+            f"{target.url(name)} exists and is not a backup archive; delete it,"
             " or choose another name"
         )
     return f"It replaces the backup of {time}; name a directory to keep earlier backups."

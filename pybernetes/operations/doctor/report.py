@@ -4,7 +4,9 @@ import asyncio
 import json
 import sys
 from collections.abc import Iterator
+from functools import partial
 
+from pybernetes.cluster import hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.diagnosis.core.findings import printable
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
@@ -17,7 +19,9 @@ from .checks import ERROR, OK, Check
 def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: bool) -> int:
     """Print all checks; return 1 if one has failed, and else 0. Raises ClusterError."""
     checks = []
+    select = partial(hints.for_cluster, directory=spec.data_dir if spec else None)
     for each in _checks(spec, outside):
+        each = each._replace(message=select(each.message), fix=select(each.fix))
         checks.append(each)
         if not as_json:
             print(printable(f"{each.status:<9}{each.name:<12}{each.message}"), flush=True)
@@ -49,6 +53,8 @@ def _checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterat
 
         fixes = (each.fix for each in on_host if each.name in ("firewall", "routes"))
         yield from cluster.checks(spec, cluster_status, outside, next(filter(None, fixes), ""))
+    elif others := hints.for_running_clusters("doctor"):
+        yield Check("cluster", OK, f"no pod was tested; for that, run {' or '.join(others)}")
     else:
         yield Check("cluster", OK, "none is running, so no pod was tested")
 

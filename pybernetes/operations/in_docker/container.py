@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any
 
-from pybernetes.cluster import data_dirs, launch
+from pybernetes.cluster import data_dirs, hints, launch
 from pybernetes.cluster.spec import CLUSTERS, LOOPBACK, ClusterError
 from pybernetes.contracts.dns_names import HOST_NAMES
 from pybernetes.linux.files import replace_file
@@ -32,7 +32,6 @@ HOST_FILES = f"{VOLUME}/host"
 """The prefix for copies of host files; the file's absolute path on the host follows."""
 ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
 """Matches the container's data directory in paths that also exist on the host."""
-DATA_VARIABLE = "PYBERNETES_DATA_DIR"
 MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
 """For `modprobe`. Unlike --volume, it fails if the engine's host lacks the directory."""
 
@@ -89,7 +88,7 @@ class Container:
             *(f"--add-host={each}:host-gateway" for each in HOST_NAMES),
             f"--volume={self.name}:{VOLUME}",
             f"--publish={LOOPBACK}::{tunnel.PORT}",
-            *(f"--env={DATA_VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
+            *(f"--env={data_dirs.VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
             *("--entrypoint=python3", image_name, "-m", f"{__package__}.agent"),
         )
         if engine.attempt("create", MODULES, *arguments).returncode != 0:
@@ -157,10 +156,10 @@ class Container:
             print(line, end="", flush=True)
 
     def _on_host(self, text: str) -> str:
-        directory = str(self.directory)
+        directory, flag = str(self.directory), hints.flag_for(self.directory)
         if text.startswith(("{", "[")):
-            directory = json.dumps(directory)[1:-1]
-        return ON_HOST.sub(lambda _: directory, text.replace(HOST_FILES, ""))
+            directory, flag = (json.dumps(each)[1:-1] for each in (directory, flag))
+        return hints.with_flag(ON_HOST.sub(lambda _: directory, text.replace(HOST_FILES, "")), flag)
 
     def _variables(self) -> dict[str, str]:
         """Return the variables to pass on; copy the files that they name."""
@@ -169,7 +168,7 @@ class Container:
             for name, value in os.environ.items()
             if name in image.PROXY_VARIABLES or name.startswith("PYBERNETES_")
         }
-        variables.pop(DATA_VARIABLE, None)
+        variables.pop(data_dirs.VARIABLE, None)
         for name, value in launch.settings_of(os.environ).items():
             if os.path.isabs(value) and os.path.isfile(value):
                 variables[name] = self.copy(value)

@@ -124,7 +124,7 @@ def _download_ca(options: JoinOptions) -> tuple[bytes, datetime | None]:
     connection = http.client.HTTPSConnection(
         options.host, options.port, timeout=CONNECT_TIMEOUT_S, context=context
     )
-    hint = "`pybernetes token create` prints the address and port"
+    hint = "`pybernetes token create` on a control-plane machine prints the address and port"
     try:
         connection.request("GET", f"/{calls.CA}")
         response = connection.getresponse()

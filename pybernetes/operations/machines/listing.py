@@ -117,7 +117,7 @@ def lines(listing: Json) -> Iterator[str]:
     current = [each for each in listing["machines"] if each not in former]
     for server in [each for each in current if each["port"]][: bool(former)]:
         command = local.rejoin_command(f"{server['address']}:{server['port']}")
-        yield f"On each machine that must rejoin, run `{command}`; or `pybernetes remove` it here."
+        yield f"Run `{command}` on each machine that must rejoin, or `pybernetes remove` it here."
     if unfenced := ", ".join(each["name"] for each in former if each["is_unfenced"]):
         yield f"Not reached since the restore, so they may still run the old cluster: {unfenced}"
     if sum(bool(each["peer_port"]) for each in current) == 2:

@@ -32,6 +32,6 @@ def require_spare_member(spec: ClusterSpec) -> None:
         raise ClusterError(
             f"restarting this machine would lose the store's quorum: {len(down)} of"
             f" {len(servers)} control-plane machines did not respond ({', '.join(down)})."
-            " Nothing was restarted. Wait until `pybernetes up` has finished there, or replace"
+            " Nothing was restarted. Wait until `up` has finished there, or replace"
             " what has failed. --force restarts anyway, and the API pauses"
         )

@@ -163,7 +163,7 @@ class Service(MachinesServicer):
         if request.cluster_id not in ("", spec.cluster_id):
             raise Conflict(
                 f"{request.name} belongs to another cluster; nothing was changed. First run"
-                " `pybernetes leave` on it, or `pybernetes down --purge` if it is that cluster's"
+                " `pybernetes leave`, or `pybernetes down --purge` if it is that cluster's"
                 " only control-plane machine, which deletes that cluster"
             )
         report = _report(request.report)

@@ -36,7 +36,8 @@ class StoreMembers:
                 if member.isLearner:
                     raise Unavailable(
                         f"the machine at {other} is still joining; if it has failed, run"
-                        " `pybernetes join` there again, or `pybernetes remove` it"
+                        " `pybernetes join` there again, or `pybernetes remove NAME` on a"
+                        " control-plane machine"
                     )
             request = pb.MemberAddRequest(peerURLs=[SCHEME + peer], isLearner=True)
             await _call(self._cluster.MemberAdd, request)

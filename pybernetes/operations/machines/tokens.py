@@ -94,7 +94,7 @@ async def check(
     if is_control_plane and stored.role != CONTROL_PLANE:
         raise Forbidden(
             "this token admits only workers; create one with `pybernetes token create"
-            " --control-plane`"
+            " --control-plane` on a control-plane machine"
         )
 
 

@@ -20,7 +20,7 @@ groups:
     annotations:
       summary: '{{ $labels.job }} on {{ or $labels.node $labels.instance }} keeps restarting.'
       description: >-
-        It restarted {{ $value }} times in 10 minutes. Run `pybernetes status` on its machine, and read
+        It restarted {{ $value }} times in 10 minutes. On its machine, run `pybernetes status`, and read
         its log in the data directory's logs/.
   - alert: StateMetricsMissing
     expr: absent(kube_namespace_status_phase{job="kube-state-metrics"})

@@ -1,7 +1,6 @@
 """The files of Prometheus and Grafana, and the commands that start them."""
 
 import json
-import re
 import shlex
 from importlib import resources
 from pathlib import Path
@@ -9,6 +8,7 @@ from typing import Final
 
 import yaml
 
+from pybernetes.cluster import hints
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.contracts.metrics_targets import Target
 from pybernetes.machinery.resource import Json
@@ -90,11 +90,10 @@ def _prometheus(apiserver: Target) -> Json:
 def _alerts(cluster_flag: str) -> Json:
     tree: Json = yaml.safe_load((resources.files(__package__) / "alerts.yaml").read_text())
     # Annotations are Go templates; in a string constant a path stays text.
-    flag = cluster_flag and f" {{{{ {json.dumps(cluster_flag, ensure_ascii=False)} }}}}"
+    flag = cluster_flag and f"{{{{ {json.dumps(cluster_flag, ensure_ascii=False)} }}}}"
     for rule in (rule for group in tree["groups"] for rule in group["rules"]):
         text = rule["annotations"]["description"]
-        text = re.sub(r"`pybernetes [^`]*", lambda command: command[0] + flag, text)
-        rule["annotations"]["description"] = text
+        rule["annotations"]["description"] = hints.with_flag(text, flag)
     return tree
 
 

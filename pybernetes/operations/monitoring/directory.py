@@ -51,7 +51,7 @@ class Directory:
         )
         if foreign := [str(each) for each in target_paths if os.path.lexists(each)]:
             raise ClusterError(
-                f"not overwriting what `pybernetes monitoring` did not write: {', '.join(foreign)};"
+                f"not overwriting what this command did not write: {', '.join(foreign)};"
                 " move it away, or use another DIR"
             )
 

@@ -42,7 +42,7 @@ async def changes(
                 log.error("keeping the previous settings", why=str(error))
                 continue
             if settings.is_autoscaled and not has_autoscaler:
-                why = "the first group with `max` needs `pybernetes down` and `up`"
+                why = "the first group with `max` needs `pybernetes down` and `pybernetes up`"
                 log.error("keeping the previous settings", why=why)
             elif settings != current:
                 current = settings

@@ -52,7 +52,7 @@ def test_a_version_is_kept_raised_and_restored_but_never_lowered(tmp_path: Path)
         logs = [each.read_text() for each in cluster.spec.logs.iterdir()]
         assert [line for log in logs for line in log.splitlines() if ABSENT.search(line)] == []
         run(PYBERNETES, "backup", directory, archive)
-        assert "run `pybernetes down`" in refusal(cluster, "--kubernetes-version=1.34")
+        assert "run `pybernetes down --data-dir " in refusal(cluster, "--kubernetes-version=1.34")
         cluster.down()
         up(cluster)
         assert f"Kubernetes:   1.31 ({GATES})\n" in run(PYBERNETES, "status", directory)

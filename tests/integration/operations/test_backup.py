@@ -74,7 +74,7 @@ def test_a_restore_in_another_directory_has_objects_keys_and_settings(tmp_path, 
         assert f"replaces the backup of {first.time}" in pybernetes(cluster, "backup", file)
         cluster.kubectl("create", "configmap", "later")
         later_revision = revision(cluster, "later")
-        assert "stop it with `pybernetes down`" in error_of(cluster, "restore", file)
+        assert "stop it with `pybernetes down --data-dir " in error_of(cluster, "restore", file)
         assert "has a quorum" in error_of(cluster, "recover", "--yes")
         kubeconfig = shutil.copy(cluster.kubeconfig, tmp_path / "kubeconfig")
     assert ENCRYPTION in error_of(cluster, "backup", tmp_path / "without-key")
@@ -111,7 +111,8 @@ def test_a_restore_that_fills_the_disk_blocks_startup_until_repeated(tmp_path):
         (filler := disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - 1_500_000))
         assert "No space left on device" in error_of(cluster, "restore", file)
         for command in ("up", "supervise", "backup", "recover"):
-            assert f"run `pybernetes restore {file}` again" in error_of(cluster, command)
+            advice = f"run `pybernetes restore --data-dir {cluster.data_dir} {file}` again"
+            assert advice in error_of(cluster, command)
         filler.unlink()
         with stopped_afterwards(cluster):
             pybernetes(cluster, "restore", file)

@@ -180,7 +180,7 @@ def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path)
     try:
         run(PYBERNETES, "restore", archive, f"--data-dir={cluster.data_dir}")
         assert json.loads(status(cluster, "--json"))["rotation"]["phase"] == "trust"
-        assert "run `pybernetes rotate start` again" in rotate_error(cluster, "finish")
+        assert "run `pybernetes rotate start --data-dir " in rotate_error(cluster, "finish")
         assert "finish the current rotation" in rotate_error(cluster, "start", "--only=store-ca")
         token_key = (spec.pki / "sa.key").read_text()
         rotate(cluster, "start")

@@ -243,7 +243,7 @@ def test_alerts_report_only_unhealthy_objects_and_suggest_a_valid_command(broken
     commands = [re.findall("`(.*?)`", alerts[name]["description"])[0] for name in alerts]
     (why_command,) = (shlex.split(each) for each in commands if "job/migration" in each)
     data_dir_flag = f"--data-dir={broken.cluster.data_dir}"
-    assert why_command == ["pybernetes", "why", "job/migration", "-n", "shop", data_dir_flag]
+    assert why_command == ["pybernetes", "why", data_dir_flag, "job/migration", "-n", "shop"]
     result = subprocess.run(
         [PYBERNETES, *why_command[1:]], capture_output=True, text=True, check=False
     )

@@ -118,5 +118,5 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
         case {"verb": "remove_pod", "path": path, "interface": interface}:
             network.remove_namespace(Path(path), interface)
         case _:
-            text = "the pod network is from another version; run `pybernetes down`, then `up`"
+            text = "the pod network is outdated; run `pybernetes down`, then `pybernetes up`"
             raise OSError(errno.EOPNOTSUPP, text)

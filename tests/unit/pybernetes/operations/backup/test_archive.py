@@ -94,7 +94,7 @@ def test_only_an_archive_or_an_empty_file_may_be_replaced(tmp_path):
         assert f"replaces the backup of {read(whole).manifest.time}" in note(content)
     others = (pack({"photo.jpg": b"x"}), pack({"manifest.json": b"[]"}), b"text", b"\x1f\x8bxx")
     for content in others:
-        with pytest.raises(ClusterError, match="exists and is not an archive"):
+        with pytest.raises(ClusterError, match="exists and is not a backup archive"):
             note(content)
 
 
@@ -108,7 +108,7 @@ def without(name):
 
 REFUSED = {
     "is empty": b"",
-    "not an archive of `pybernetes backup`": b"apiVersion: v1\n" * 100,
+    "not a backup archive": b"apiVersion: v1\n" * 100,
     "starts with 'etc/passwd'": pack({"etc/passwd": b""}),
     "pybernetes-store snapshot restore": b"pybernetes-store snapshot 3\n",
     "format 2, from pybernetes '9'": pack(

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from pybernetes.cli import in_docker_up, main
-from pybernetes.cli.in_docker import without_selection
+from pybernetes.cli.arguments import without_selection
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.operations.in_docker import agent, container, engine, forwarder, ports
 
@@ -37,7 +37,7 @@ def error(tmp_path, monkeypatch, capsys):
         ("restore file --machine-name a", "--machine-name is not supported"),
         ("restore s3://bucket/key", "cannot read from S3"),
         ("env --store", "--store is not supported"),
-        ("token create", "`pybernetes token` is not supported"),
+        ("token create", "`token` is not supported"),
     ],
 )
 def test_options_unsupported_in_docker_are_refused(tmp_path, error, command, message):

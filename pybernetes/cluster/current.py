@@ -1,0 +1,50 @@
+"""Finds the local cluster that a kubeconfig points to."""
+
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pybernetes.client.kubeconfig import Access, KubeconfigError, default_paths, load
+from pybernetes.component.tls import TlsFiles
+
+from . import data_dirs
+from .spec import ClusterError, ClusterSpec
+
+
+def of_kubeconfig(path: Path | None = None, context: str = "") -> ClusterSpec | None:
+    """Return the cluster of a context, by default of kubectl's current one, even if it is down.
+
+    None if that cluster is not local, or the kubeconfig is missing or invalid.
+    """
+    # RuntimeError: the user has no home directory. TypeError: a section is not a list.
+    with suppress(KubeconfigError, OSError, RuntimeError, TypeError), TemporaryDirectory() as keys:
+        # `data_dirs.find` lacks a cluster with --data-dir that is down or in Docker.
+        beside = [data_dirs.resolve(each).parent for each in ([path] if path else default_paths())]
+        return local_cluster(load(Path(keys), path, context), *beside)
+    return None
+
+
+def local_cluster(access: Access, *directories: Path) -> ClusterSpec | None:
+    """Return the cluster that `access` is for, among the user's and those in `directories`."""
+    with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
+        # A running one first: a restored cluster has the port and the CA of its original.
+        found = sorted(data_dirs.find(), key=lambda each: each.supervisor is None)
+        directories += tuple(each.directory for each in found)
+    for directory in directories:
+        with suppress(OSError, ClusterError):
+            spec = data_dirs.cluster_in(directory)
+            if spec and not spec.worker and is_same_cluster(spec, access):
+                return spec
+    return None
+
+
+def is_same_cluster(spec: ClusterSpec, access: Access) -> bool:
+    """Compare the port and the CAs: a host has many names, and a CA rotation adds a CA."""
+    ca = access.tls.ca if isinstance(access.tls, TlsFiles) else access.tls
+    if ca is None or not access.target.endswith(f":{spec.api_port}"):
+        return False
+    return not _certificates(ca).isdisjoint(_certificates(spec.pki / "ca.crt"))
+
+
+def _certificates(path: Path) -> set[bytes]:
+    return set(b"".join(path.read_bytes().split()).split(b"-----ENDCERTIFICATE-----")) - {b""}

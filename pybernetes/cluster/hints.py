@@ -1,0 +1,69 @@
+"""Adds --name or --data-dir to the `pybernetes` commands that a message advises.
+
+Services and pure code do not know how the user selects their cluster. They write each command in
+full, as in "run `pybernetes down`, then `pybernetes up`", and the code that shows the message calls
+`for_cluster`. That covers every ClusterError, finding and check of `doctor`.
+"""
+
+import os
+import re
+import shlex
+from contextlib import suppress
+from pathlib import Path
+
+from . import data_dirs
+from .spec import CLUSTERS, ClusterError
+
+COMMANDS = (
+    *("up", "down", "status", "why", "doctor", "logs", "console", "env", "kubeconfig", "load"),
+    *("images", "chaos", "monitoring", "backup", "restore", "recover", "join", "leave", "remove"),
+    *("install", "uninstall", "supervise", "rotate start", "rotate finish", "rotate"),
+    *("token create", "token list", "token revoke", "token"),
+)
+"""The commands that have --name and --data-dir; subcommands precede their parent."""
+
+_COMMAND = (
+    rf"""(?<![-.\w])pybernetes[)"']* (?>{"|".join(COMMANDS)})(?![-/\w])"""  # also a quoted path
+    r"(?! --name\b| --data-dir\b)"
+    r"(?![^`\n]*` (there|on)\b)"
+)
+
+
+def flag_for(directory: Path) -> str:
+    """Return the shell words that select a cluster; empty for the default cluster."""
+    with suppress(ClusterError):  # the user has no home directory
+        home, real = data_dirs.home(), data_dirs.resolve(directory)
+        if real == data_dirs.resolve(home):
+            return ""
+        if real.parent == data_dirs.resolve(home / CLUSTERS):
+            return f"--name {shlex.quote(real.name)}"
+    return f"--data-dir {shlex.quote(str(directory))}"
+
+
+def with_flag(text: str, flag: str) -> str:
+    """Insert a flag after the name of each command in a text.
+
+    Exceptions are a command that selects a cluster already, and one for another machine, which
+    "there" or "on" follows: "run `pybernetes leave` there".
+    """
+    if not flag or "pybernetes" not in text:
+        return text
+    return re.sub(_COMMAND, lambda command: f"{command[0]} {flag}", text)
+
+
+def for_cluster(text: str, directory: Path | None) -> str:
+    """Return a message whose commands act on the cluster in a data directory, if there is one."""
+    return with_flag(text, flag_for(directory)) if directory else text
+
+
+def for_running_clusters(command: str) -> list[str]:
+    """Return a command line for each running cluster of this user."""
+    with suppress(ClusterError, OSError):  # the home directory is missing or unreadable
+        return [
+            f"pybernetes {command} {flag_for(each.directory) or f'--name {data_dirs.DEFAULT}'}"
+            for each in data_dirs.find()
+            if each.state in ("up", "unsupervised")
+            and data_dirs.is_in_scope(each.directory)
+            and each.directory.stat().st_uid == os.geteuid()
+        ]
+    return []
