@@ -383,7 +383,7 @@ def _operations(
         evictions=Evictions(resources, registry, reader, caches, clock),
         reviews=Reviews(identity.authenticators, identity.authorizers, clock),
         tokens=identity.tokens,
-        unsafe=UnsafeDeletions(etcd, caches, identity.authorizers),
+        unsafe=UnsafeDeletions(etcd, caches, identity.authorizers.check),
         sealed_logs=SealedLogs(nodes, identity.signer),
         clock=clock,
     )

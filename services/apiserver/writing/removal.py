@@ -4,6 +4,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/generic/registry/st
 corrupt_obj_deleter.go.
 """
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from pybernetes.component.clock import Clock
@@ -13,9 +14,9 @@ from pybernetes.machinery.errors import StorageReadError, Unexplained
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 
-from ..auth.authz import Authorizers
 from ..core import strategies
 from ..core.auth.accesses import access_to
+from ..core.auth.grants import Access
 from ..core.resource import Requester
 from ..core.writing import deletion, versions
 from ..storage import paths
@@ -55,10 +56,12 @@ def deleting(
 class UnsafeDeletions:
     """Removes unreadable objects from the store, without admission, finalizers or grace period."""
 
-    def __init__(self, etcd: Etcd, caches: Caches, authorizers: Authorizers) -> None:
+    def __init__(
+        self, etcd: Etcd, caches: Caches, authorize: Callable[[Requester, Access], Awaitable[None]]
+    ) -> None:
         self._etcd = etcd
         self._caches = caches
-        self._authorizers = authorizers
+        self._authorize = authorize
 
     async def delete(
         self, served: ResourceType, namespace: str, name: str, user: Requester | None
@@ -67,7 +70,7 @@ class UnsafeDeletions:
         resource = served.resource
         if user is not None:
             location = (resource.group, resource.version, resource.plural, namespace, name)
-            await self._authorizers.check(user, access_to(UNSAFE_VERB, *location))
+            await self._authorize(user, access_to(UNSAFE_VERB, *location))
         key = paths.key(versions.stored_as(served), namespace, name)
         item = await self._etcd.get(key)
         if item is None:
