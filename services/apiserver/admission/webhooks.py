@@ -5,6 +5,7 @@ matches skip these plugins.
 """
 
 from collections.abc import Iterable, Sequence
+from time import monotonic
 from typing import TYPE_CHECKING
 
 import orjson
@@ -109,7 +110,7 @@ class MutatingWebhooks(_Webhooks):
                 continue
             if not await self._calls.matches_request(invocation, attributes):
                 continue
-            with request_notes.waiting():
+            with request_notes.waiting(monotonic):
                 verdict = await self._calls.invoke(invocation, attributes, hook.index)
             has_changed = verdict is not None and await self._apply_patch(
                 invocation, attributes, verdict
@@ -179,7 +180,7 @@ class ValidatingWebhooks(_Webhooks):
         ]
         if not matching:
             return
-        with request_notes.waiting():
+        with request_notes.waiting(monotonic):
             async with TaskGroup() as tasks:
                 calls = [
                     tasks.create_task(

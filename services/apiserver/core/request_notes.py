@@ -3,12 +3,11 @@
 The request handler calls `begin`; any code that runs for the request can then add to them.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import field
 from itertools import chain
-from time import monotonic
 
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
@@ -56,13 +55,13 @@ def annotate(key: str, value: str) -> None:
 
 
 @contextmanager
-def waiting() -> Iterator[None]:
+def waiting(now_s: Callable[[], float]) -> Iterator[None]:
     """Exclude the time of a block from the request's latency SLI."""
-    notes, started_s = current() or begin(), monotonic()
+    notes, started_s = current() or begin(), now_s()
     try:
         yield
     finally:
-        notes.waited_s += monotonic() - started_s
+        notes.waited_s += now_s() - started_s
 
 
 def throttled() -> None:

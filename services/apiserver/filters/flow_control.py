@@ -5,6 +5,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/priority-and-
 
 import asyncio
 from collections.abc import Callable, Iterable
+from time import monotonic
 from typing import Final
 
 from pybernetes.component.metrics import Histogram
@@ -119,7 +120,7 @@ class FlowControl:
         ):
             raise self._reject(flow, "queue-full" if level.queues else "concurrency-limit")
         try:
-            with request_notes.waiting():
+            with request_notes.waiting(monotonic):
                 async with asyncio.timeout(WAIT_S):
                     await waiting
         except TimeoutError:
