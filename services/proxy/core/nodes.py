@@ -6,6 +6,10 @@ from ipaddress import IPv4Address, IPv4Network
 
 import msgspec
 
+from pybernetes.rules.node_labels import SIMULATED
+
+MACHINES = f"!{SIMULATED}"
+"""Selects the real nodes; simulated ones receive no traffic."""
 HOST = ""
 """The placeholder node name for a client in the host's network namespace."""
 ADDRESS_BITS = 32

@@ -19,9 +19,9 @@ from pybernetes.transport.tasks import TaskGroup
 from ..config import Config
 from ..core import firewall, machines
 from ..core.machines import Path, Plan, Site
+from ..core.nodes import MACHINES
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
-from ..sync.follower import MACHINES
 from .relays import GatewayRelay
 from .routing_rules import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, watching
 

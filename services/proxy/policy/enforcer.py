@@ -19,13 +19,13 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config, has_host_bridge
+from ..core.nodes import MACHINES
 from ..core.policy.model import Key, gateway_fronts, member, node_addresses
 from ..core.policy.state import State, Update
 from ..core.table import Front
 from ..firewall.nftables import Nftables
 from ..relay.listeners import Listeners
 from ..relay.sockets import Network, is_local_address
-from ..sync.follower import MACHINES
 from .kernel_table import KernelTable
 from .saved import SavedPolicies
 

@@ -16,13 +16,13 @@ from pybernetes.client.kinds import key_of
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.rules import host_ports
-from pybernetes.rules.node_labels import SIMULATED, ZONE
+from pybernetes.rules.node_labels import ZONE
 
 from ..core import host_address
 from ..core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from ..core.host_ports import NodeClaims
 from ..core.machines import external_ip, node_ip, nodes_with_valid_ip
-from ..core.nodes import NodeInfo
+from ..core.nodes import MACHINES, NodeInfo
 from ..core.table import LOOPBACK, Refusal
 from ..core.zone import Zone
 from ..relay.listeners import Listeners
@@ -37,8 +37,6 @@ PAUSE_MIN_S = 0.02
 PAUSE_FACTOR = 4
 """The pause is at least this multiple of the last sync's duration: at most 20 % of loop time."""
 
-MACHINES = f"!{SIMULATED}"
-"""Selects the real nodes; simulated ones receive no traffic."""
 
 SAVE_PAUSE_MIN_S = 0.1
 SAVE_PAUSE_FACTOR = 50

@@ -24,12 +24,13 @@ from pybernetes.linux.netlink import Netlink
 from pybernetes.rules import host_ports
 from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.compiler import Compiler
+from pybernetes.services.proxy.core.nodes import MACHINES
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Front
 from pybernetes.services.proxy.core.zone import Zone
 from pybernetes.services.proxy.relay.engine import Engine
 from pybernetes.services.proxy.relay.listeners import Listeners
-from pybernetes.services.proxy.sync.follower import MACHINES, Follower, machine, node_addresses
+from pybernetes.services.proxy.sync.follower import Follower, machine, node_addresses
 from pybernetes.services.proxy.sync.syncs import Syncs
 from tests.support.objects import FakeObjects
 from tests.support.own_network import own_network
