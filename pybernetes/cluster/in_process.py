@@ -269,9 +269,8 @@ class _Services:
 
             config, start = app.Config, partial(app.start, partial(providers, self._spec, self))
         else:
-            package = MODULES[plan.program].removesuffix(".__main__")
-            config = importlib.import_module(f"{package}.config").Config
-            start = importlib.import_module(f"{package}.app").start
+            program = importlib.import_module(MODULES[plan.program])
+            config, start = program.Config, program.start
         service = self._all[plan.name] = _Service(plan, self._spec.logs / f"{plan.name}.log")
         service.context.run(service.prepare_context, sockets)
         service.context.run(use_cluster_clock, cluster_clock())  # inherited from the caller

@@ -4,8 +4,8 @@ import sys
 
 from pybernetes.component.run import run
 
-from .app import start
 from .config import Config
+from .workers.first import start
 
 
 def main() -> int:

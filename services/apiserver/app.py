@@ -99,15 +99,15 @@ async def start(
     config: Config,
     tasks: asyncio.TaskGroup,
     resources: AsyncExitStack,
-    join: Callable[[Caches], Worker] | None = None,
+    join: Callable[[Caches], Worker],
 ) -> Service:
-    """Wait for the store, then serve. Workers 2 to N pass `join`."""
+    """Wait for the store, then serve. `join` connects this worker to the others."""
     tls, etcd_tls = _credentials(config)
     clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
     served = _served(config)
     etcd, caches = _storage(config, etcd_tls, served, clock, ids, tasks)
     resources.push_async_callback(etcd.close)
-    worker = join(caches) if join else optional.first_worker(config, caches, tasks)
+    worker = join(caches)
     await _load(caches, tasks)
 
     reader, watches = Reader(etcd, caches), Watches(caches, worker)

@@ -18,23 +18,12 @@ from .filters.flow_control import FlowControl
 from .reading.watches import Watches
 from .storage import paths
 from .storage.cache import Caches
-from .storage.coordination import Worker
-from .workers.upgrades import may_start_workers
 from .writing.registry import Registry
 
 if TYPE_CHECKING:
     from .core.emulation.writes import Emulation
     from .filters.audit.auditor import Auditor
     from .storage.encryption.transformer import Transformer
-
-
-def first_worker(config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> Worker:
-    """Return worker 1, and start the others, if there are any."""
-    if config.workers == 1 or not may_start_workers():
-        return Worker(caches)
-    from .workers.pool import FirstWorker
-
-    return FirstWorker(config, caches, tasks)
 
 
 def emulation(served: ServedResources) -> "Emulation | None":

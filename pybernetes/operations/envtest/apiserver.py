@@ -104,9 +104,9 @@ def _fixed_settings(given: flags.Flags) -> Iterator[str]:
 
 def _serve(config: Config) -> int:
     from pybernetes.component.run import run_with
-    from pybernetes.services.apiserver import app
+    from pybernetes.services.apiserver.workers import first
 
-    start = app.start
+    start = first.start
     if (names := _controllers()) or config.tls_ca is None:
         from . import controllers
 

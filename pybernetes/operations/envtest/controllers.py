@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.run import Service
-from pybernetes.services.apiserver import app as apiserver
 from pybernetes.services.apiserver.config import Config
+from pybernetes.services.apiserver.workers import first as apiserver
 from pybernetes.services.controller import app as controller
 from pybernetes.services.controller.config import Config as ControllerConfig
 

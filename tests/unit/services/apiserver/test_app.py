@@ -21,7 +21,7 @@ LAZY_MODULES = (
 def test_startup_does_not_import_lazy_modules() -> None:
     program = f"""
 import sys
-import pybernetes.services.apiserver.app
+import pybernetes.services.apiserver.__main__
 print([name for name in {LAZY_MODULES} if name in sys.modules])
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)

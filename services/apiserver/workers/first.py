@@ -1,0 +1,23 @@
+"""Starts the API server as worker 1, which starts the others, if there are any."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+from pybernetes.component.run import Service
+
+from .. import app
+from ..config import Config
+from ..storage.cache import Caches
+from ..storage.coordination import Worker
+from .upgrades import may_start_workers
+
+
+async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+    def join(caches: Caches) -> Worker:
+        if config.workers == 1 or not may_start_workers():
+            return Worker(caches)
+        from .pool import FirstWorker
+
+        return FirstWorker(config, caches, tasks)
+
+    return await app.start(config, tasks, resources, join)
