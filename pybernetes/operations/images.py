@@ -17,6 +17,7 @@ from pybernetes.services.nodeagent.images import archives
 from pybernetes.services.nodeagent.images.store import ImageEntry, Store
 from pybernetes.services.nodeagent.node.runtimes import auto_choice
 from pybernetes.services.nodeagent.runtime.detect import START_TIMEOUT_S, detect_runtime
+from pybernetes.services.nodeagent.runtime.process.namespaces import explain_image_error
 
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""
@@ -51,7 +52,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
                 try:
                     names = asyncio.run(archives.load(store, archive, platform.machine(), name))
                 except (ImageError, ValueError) as error:
-                    raise ClusterError(f"{source}: {error}") from error
+                    raise ClusterError(f"{source}: {explain_image_error(error)}") from error
                 # otherwise a reboot would discard an image that cannot be pulled again
                 store.flush()
                 return names

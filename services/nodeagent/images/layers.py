@@ -17,9 +17,8 @@ from typing import Any
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
-from ..core.images.manifests import Blob, ImageError, layer_names
+from ..core.images.manifests import Blob, ImageError, UnpackForbidden, layer_names
 from ..host.folders import DIRECTORY_FLAGS
-from ..runtime.process import namespaces
 from ..uninterrupted import in_thread
 from .store import Store
 
@@ -152,8 +151,8 @@ async def _unpack(
             if child.returncode is None:
                 child.kill()
                 await child.wait()
-    if code == FORBIDDEN and (restriction := namespaces.restriction(network=False)):
-        raise ImageError(f"unpacking an image needs a user namespace, but {restriction}")
+    if code == FORBIDDEN:
+        raise UnpackForbidden(f"layer {layer.blob.digest}: {output}")
     if code != 0:
         raise ImageError(
             f"layer {layer.blob.digest}: {output or f'unpacking it ended with {code}'}"
