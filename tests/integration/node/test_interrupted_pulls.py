@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent import images
 from pybernetes.services.nodeagent.core.images.references import parse
+from pybernetes.services.nodeagent.host import folders
+from pybernetes.services.nodeagent.images import add, layers, store
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store, StoredImage
 from tests.support.image_layers import Entry, image, layer
@@ -19,8 +20,7 @@ from tests.support.interruptions import cancelled_at, changes_of, killed_at
 pytestmark = pytest.mark.needs("root")
 
 LAYERS = (layer(Entry("one/file", b"1")), layer(Entry("one/two/file", b"2")))
-PACKAGE_DIR = Path(images.__file__).parent
-FILES = [PACKAGE_DIR / name for name in ("store.py", "layers.py", "folders.py", "add.py")]
+FILES = [Path(module.__file__) for module in (store, layers, folders, add)]
 CONCURRENCY = 8
 
 
