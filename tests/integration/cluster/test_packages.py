@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 from tests.support.paths import ROOT
 
@@ -74,6 +75,7 @@ def test_the_wheel_has_one_top_level_package_with_all_tracked_files(wheel: Path)
     tracked = output_of("git", "ls-files", "pybernetes", "services", cwd=ROOT).split()
     expected = {name.replace("services/", "pybernetes/services/", 1) for name in tracked}
     assert expected - {"pybernetes/services"} <= set(names)
+    assert {Path(name).name for name in names if "/licenses/" in name} == {"LICENSE", "NOTICE"}
 
 
 def test_a_cluster_starts_next_to_an_unrelated_services_package(
@@ -102,18 +104,24 @@ def test_the_version_increases_per_commit_and_survives_source_copies(tmp_path: P
     env = {"PATH": os.environ["PATH"]}
     output_of(*git, "init", env=env)
     output_of(*git, "add", ".", env=env)
-    versions = []
-    for second in (5, 5, 4, 6):  # the third comes from a clock that lags
+    release = runpy.run_path(str(ROOT / "tools/version.py"))["RELEASE"]
+
+    def commit(subject: str, second: int) -> str:
         date = {"GIT_COMMITTER_DATE": f"2027-01-02T03:04:0{second}Z"}
-        output_of(*git, "commit", "--allow-empty", "--message=a", env=env | date)
-        versions.append(version_of(full).removeprefix("0.1.202701020304"))
-    assert versions == ["05.1", "05.2", "05.3", "06.4"]
-    output_of(*git, "clone", "--depth=1", full.as_uri(), "shallow", env=env)
-    output_of(*git, "archive", "--prefix=archived/", "--output=a.tar", "HEAD", env=env)
-    output_of("tar", "-xf", "a.tar", cwd=full)
-    shutil.copytree(full / "tools", full / "copied/tools")
-    assert [version_of(full / name) for name in ("shallow", "archived", "copied")] == [
-        "0.1.20270102030406.1",
-        "0.1.20270102030406.1",
-        "0.1.1",
-    ]
+        output_of(*git, "commit", "--allow-empty", f"--message={subject}", env=env | date)
+        return version_of(full)
+
+    def copies(name: str) -> list[str]:
+        output_of(*git, "clone", "--depth=1", full.as_uri(), f"{name}/shallow", env=env)
+        output_of(*git, "archive", f"--prefix={name}/archived/", "--output=a.tar", "HEAD", env=env)
+        output_of("tar", "-xf", "a.tar", cwd=full)
+        shutil.copytree(full / "tools", full / name / "copied/tools")
+        return [version_of(full / name / each) for each in ("shallow", "archived", "copied")]
+
+    assert [commit(f"Release {release}", 5), *copies("released")] == [release] * 4
+    # the third comes from a clock that lags
+    versions = [commit('a "quoted" subject', second) for second in (5, 5, 4, 6)]
+    later = f"{release}.202701020304"
+    assert versions == [later + each for each in ("05.2", "05.3", "05.4", "06.5")]
+    assert Version(release) < Version(versions[0])
+    assert copies("later") == [f"{later}06.1", f"{later}06.1", release]
