@@ -104,6 +104,7 @@ REQUIREMENTS = {
         advice="run `npm install` in examples/grpc/node",
         check=lambda: bool(shutil.which("node")) and GRPC_JS.is_dir(),
     ),
+    "micromamba": Requirement(advice="install micromamba", required_in_ci=False),
     "jq": Requirement("jq"),
     "ip": Requirement("iproute2"),
     "iperf3": Requirement("iperf3"),

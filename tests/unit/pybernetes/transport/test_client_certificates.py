@@ -186,6 +186,15 @@ def test_rejected_certificate_stays_rejected_on_session_resumption(tmp_path: Pat
     assert resumed_outcome == "certificate has expired"
 
 
+def test_invalid_certificates_are_rejected_if_the_hook_is_not_called(tmp_path: Path) -> None:
+    server, version = Server(tmp_path), ssl.TLSVersion.TLSv1_3
+    server.verifier.initial_context._msg_callback = None
+    expired = server.authority.issue("late", days=-1)
+    assert server.handshake(expired, version)[0] == "certificate has expired"
+    with pytest.raises(ssl.SSLCertVerificationError):
+        server.handshake(CertificateAuthority(tmp_path, "other").issue("foreign"), version)
+
+
 def test_certificate_is_verified_again_after_the_cache_ttl(server: Server) -> None:
     file, _ = server.authority.issue("often")
     der = ssl.PEM_cert_to_DER_cert(file.read_text())

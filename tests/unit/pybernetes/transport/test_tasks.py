@@ -1,8 +1,13 @@
 import asyncio
+import sys
 
 import pytest
 
 from pybernetes.transport.tasks import TaskGroup
+
+before_3_13 = pytest.mark.skipif(
+    sys.version_info >= (3, 13), reason="asyncio's own group cancels a cancelled parent again"
+)
 
 
 async def fail_after(steps):
@@ -13,7 +18,7 @@ async def fail_after(steps):
 
 @pytest.mark.parametrize("task_steps", range(3))
 @pytest.mark.parametrize("block_steps", range(5))
-@pytest.mark.parametrize("requests", [0, 1])
+@pytest.mark.parametrize("requests", [0, pytest.param(1, marks=before_3_13)])
 async def test_a_failed_group_leaves_the_cancel_requests_of_its_parent_as_they_were(
     task_steps, block_steps, requests
 ):
@@ -52,6 +57,7 @@ async def test_a_timeout_around_a_group_is_a_timeout():
             tasks.create_task(asyncio.Event().wait())
 
 
+@before_3_13
 async def test_a_cancellation_from_outside_stays_if_a_task_fails_during_its_cleanup():
     started = asyncio.Event()
 

@@ -1,0 +1,30 @@
+"""The code that depends on private parts of the standard library, on each supported Python."""
+
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.local_cluster import run
+from tests.support.paths import ROOT
+
+TIMEOUT_S = 500
+SUPPORTED = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
+OTHERS = [each for each in SUPPORTED if not sys.version.startswith(f"{each}.")]
+TEST_TOOLS = ("hypothesis", "pytest-asyncio", "pytest-timeout", "pytest-xdist")
+TESTS = ("test_client_certificates.py", "test_tasks.py", "http/test_eager.py")
+
+
+@pytest.mark.needs("micromamba")
+@pytest.mark.timeout(TIMEOUT_S)
+@pytest.mark.parametrize("version", OTHERS)
+def test_the_hooks_of_ssl_and_asyncio_work(version: str, tmp_path: Path) -> None:
+    python = tmp_path / "python/bin/python"
+    create = ("micromamba", "create", "--yes", "--channel=conda-forge", "--no-pyc")
+    run(*create, f"--prefix={tmp_path}/python", f"python={version}", timeout_s=TIMEOUT_S)
+    install = (sys.executable, "-m", "uv", "pip", "install", f"--python={python}")
+    run(*install, f"--constraint={ROOT}/constraints.txt", "--editable", ROOT, *TEST_TOOLS)
+    tests = (f"{ROOT}/tests/unit/pybernetes/transport/{each}" for each in TESTS)
+    options = ("-q", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/tests")
+    assert " passed" in run(python, "-m", "pytest", *options, *tests)
