@@ -12,15 +12,10 @@ def memory_file(name: str) -> int:
     """
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name)
-    import ctypes
+    from .libc import checked, libc
 
     close_on_exec = 1
-    libc = ctypes.CDLL(None, use_errno=True)
-    descriptor: int = libc.memfd_create(name.encode(), close_on_exec)
-    if descriptor < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    return descriptor
+    return checked(libc.memfd_create(name.encode(), close_on_exec))
 
 
 @contextmanager

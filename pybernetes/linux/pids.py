@@ -52,14 +52,9 @@ def pidfd_open(pid: int) -> int:
     """
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
-    import ctypes
+    from .libc import checked, libc
 
-    libc = ctypes.CDLL(None, use_errno=True)
-    descriptor: int = libc.syscall(PIDFD_OPEN, pid, 0)
-    if descriptor < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    return descriptor
+    return checked(libc.syscall(PIDFD_OPEN, pid, 0))
 
 
 async def gone(pid: int) -> None:

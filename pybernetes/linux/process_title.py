@@ -4,6 +4,8 @@ import ctypes
 import os
 from pathlib import Path
 
+from .libc import libc
+
 _PR_SET_NAME = 15
 _NAME_BYTES_MAX = 15
 _ARG_START, _ARG_END, _ENV_END = 45, 46, 48
@@ -20,7 +22,7 @@ def set_process_title(name: str, command: str) -> None:
     for variable, value in os.environb.items():
         if variable:  # exec allows an empty name, and putenv does not
             os.putenv(variable, value)
-    ctypes.CDLL(None).prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX], 0, 0, 0)
+    libc.prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX], 0, 0, 0)
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     start, end, last = (int(fields[at]) for at in (_ARG_START, _ARG_END, _ENV_END))
     text = command.encode()[: last - start - 1]

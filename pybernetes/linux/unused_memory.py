@@ -8,6 +8,8 @@ from contextlib import suppress
 
 from pybernetes.primitives.memo import forget_memoized
 
+from .libc import libc
+
 SETTLED_AFTER_S = 5.0
 """The time after which a service's startup is considered complete."""
 TRIMMED_EVERY_S = 60.0
@@ -53,7 +55,6 @@ def _drop_pages() -> None:
 
     Writable mappings stay, as do read-only ones that were modified when they were loaded.
     """
-    libc = ctypes.CDLL(None)
     with open("/proc/self/smaps") as smaps:  # read line by line, because the file is large
         addresses, is_constant = "", False
         for line in smaps:
@@ -67,6 +68,5 @@ def _drop_pages() -> None:
 
 def _trim() -> None:
     """Return free heap memory to the operating system."""
-    libc = ctypes.CDLL(None)
     if hasattr(libc, "malloc_trim"):  # glibc only
         libc.malloc_trim(0)

@@ -1,6 +1,5 @@
 """Checks this Linux host for the current user. The checks need no cluster, and change nothing."""
 
-import ctypes
 import os
 import resource
 from collections.abc import Iterator
@@ -9,6 +8,7 @@ from typing import Final
 
 from pybernetes.cluster import host_isolation, host_network, preflight
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux.libc import libc
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, Restriction
 
 from .checks import ERROR, OK, WARNING, Check, check
@@ -86,7 +86,6 @@ def file_limit() -> Check:
 
 def _inotify_restriction() -> Restriction | None:
     """Try to get some instances and a watch: the kernel does not report how many are in use."""
-    libc = ctypes.CDLL(None)
     with ExitStack() as instances:
         for _ in range(INOTIFY_FREE_MIN):
             if (instance := libc.inotify_init1(os.O_CLOEXEC)) < 0:

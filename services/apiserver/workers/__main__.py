@@ -1,7 +1,6 @@
 """Runs one of workers 2 to N. The first worker passes it its number and the code version."""
 
 import asyncio
-import ctypes
 import os
 import pickle
 import signal
@@ -12,6 +11,7 @@ from functools import partial
 
 from pybernetes.component import code_version, crashes
 from pybernetes.component.run import Service, run_with
+from pybernetes.linux.libc import libc
 from pybernetes.transport import activation
 
 from .. import app
@@ -26,7 +26,7 @@ PR_SET_PDEATHSIG = 1
 
 def main() -> int:
     """Run until SIGTERM, or until the first worker exits; return the exit code."""
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if any(version != code_version.installed() for version in sys.argv[2:]):  # after all imports
         sys.stderr.write("this worker has loaded another version of the package than the first\n")
         return 1

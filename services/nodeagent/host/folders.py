@@ -3,13 +3,14 @@
 The kernel releases a directory lock when its process exits, even after a crash.
 """
 
-import ctypes
 import fcntl
 import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from pybernetes.linux.libc import checked, libc
 
 SHARED, EXCLUSIVE = fcntl.LOCK_SH, fcntl.LOCK_EX
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -57,9 +58,7 @@ def sync(path: Path) -> None:
     """Flush the file system of `path` to disk with syncfs; this may be slow."""
     descriptor = os.open(path, DIRECTORY_FLAGS)
     try:
-        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number), str(path))
+        checked(libc.syncfs(descriptor), path=path)
     finally:
         os.close(descriptor)
 

@@ -1,17 +1,16 @@
 """Watches a directory for changes with inotify."""
 
 import asyncio
-import ctypes
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.libc import checked, libc
+
 IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_MOVED = 0x8, 0x100, 0x200, 0xC0
 EVENTS_BYTES: Final = 64 << 10
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class DirectoryWatcher:
@@ -22,13 +21,13 @@ class DirectoryWatcher:
         self._path = path
         self._changed = asyncio.Event()
         self._changed.set()
-        self._descriptor = _libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._descriptor = checked(libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC), path=path)
         mask = IN_CLOSE_WRITE | IN_CREATE | IN_DELETE | IN_MOVED
-        if self._descriptor < 0 or _libc.inotify_add_watch(self._descriptor, bytes(path), mask) < 0:
-            number = ctypes.get_errno()
-            if self._descriptor >= 0:
-                os.close(self._descriptor)
-            raise OSError(number, os.strerror(number), str(path))
+        try:
+            checked(libc.inotify_add_watch(self._descriptor, bytes(path), mask), path=path)
+        except OSError:
+            os.close(self._descriptor)
+            raise
         asyncio.get_running_loop().add_reader(self._descriptor, self._read)
 
     async def changed(self) -> set[Path]:

@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.libc import checked, libc
 from pybernetes.primitives.dataclass import dataclass
 
 MS_RDONLY: Final = 1
@@ -19,8 +20,6 @@ AT_FDCWD, AT_RECURSIVE = -100, 0x8000
 MOUNT_ATTR_RDONLY: Final = 1
 SYS_MOUNT_SETATTR: Final = 442
 """The mount_setattr syscall number, the same on all architectures; needs Linux 5.12."""
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class _Attributes(ctypes.Structure):
@@ -48,15 +47,14 @@ class Mounted:
 
 def mount(source: str, target: Path, kind: str = "", flags: int = 0, options: str = "") -> None:
     """Wrap the mount system call. Raises OSError."""
-    result = _libc.mount(
+    result = libc.mount(
         os.fsencode(source),
         os.fsencode(target),
         kind.encode() or None,
         ctypes.c_ulong(flags),
         options.encode() or None,
     )
-    if result != 0:
-        raise _error(target)
+    checked(result, path=target)
 
 
 def mount_memory(target: Path, options: str) -> None:
@@ -73,21 +71,20 @@ def make_read_only(target: Path) -> None:
     """Make a mount and its submounts read-only. Raises OSError."""
     change = _Attributes(attr_set=MOUNT_ATTR_RDONLY)
     path, size = os.fsencode(target), ctypes.sizeof(change)
-    call = _libc.syscall
-    if call(SYS_MOUNT_SETATTR, AT_FDCWD, path, AT_RECURSIVE, ctypes.byref(change), size) != 0:
-        raise _error(target)
+    result = libc.syscall(
+        SYS_MOUNT_SETATTR, AT_FDCWD, path, AT_RECURSIVE, ctypes.byref(change), size
+    )
+    checked(result, path=target)
 
 
 def unshare_cwd() -> None:
     """Give this thread its own working directory. Raises OSError."""
-    if _libc.unshare(CLONE_FS) != 0:
-        raise _error(Path("."))
+    checked(libc.unshare(CLONE_FS), path=Path("."))
 
 
 def unmount(target: Path) -> None:
     """Lazily unmount `target`, without following a symlink. Raises OSError."""
-    if _libc.umount2(os.fsencode(target), MNT_DETACH | UMOUNT_NOFOLLOW) != 0:
-        raise _error(target)
+    checked(libc.umount2(os.fsencode(target), MNT_DETACH | UMOUNT_NOFOLLOW), path=target)
 
 
 def below(directory: Path) -> list[Mounted]:
@@ -124,8 +121,3 @@ def _mounts(mark: bytes) -> list[Mounted]:
             path, type_ = Path(os.fsdecode(text)), right.split()[0].decode()
             mounts.append(Mounted(path, type_, is_shared, is_slave))
     return mounts
-
-
-def _error(path: Path) -> OSError:
-    number = ctypes.get_errno()
-    return OSError(number, os.strerror(number), str(path))

@@ -13,6 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.libc import libc
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ..core.pods.observed import ContainerRun
@@ -20,8 +21,6 @@ from ..core.pods.observed import ContainerRun
 PIDFD_SEND_SIGNAL: Final = 424
 """Number of the system call, on every architecture."""
 PIDFD_SIGNAL_PROCESS_GROUP: Final = 4
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def with_verified_pid(run: ContainerRun, container_id: str) -> ContainerRun:
@@ -42,7 +41,7 @@ def send_signal(pid: int, container_id: str, number: int, *, to_group: bool = Fa
     """Signal a container's process, or the group that it leads. Raises ProcessLookupError."""
     with _opened(pid, container_id) as process:
         flags = PIDFD_SIGNAL_PROCESS_GROUP if to_group else 0
-        if _libc.syscall(PIDFD_SEND_SIGNAL, process, number, None, flags) == 0:
+        if libc.syscall(PIDFD_SEND_SIGNAL, process, number, None, flags) == 0:
             return
         if (code := ctypes.get_errno()) != errno.EINVAL or not to_group:
             raise OSError(code, os.strerror(code))

@@ -5,19 +5,17 @@ creates the socket, and exits.
 """
 
 import asyncio
-import ctypes
-import os
 import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
+
+from pybernetes.linux.libc import checked, libc
 
 from ..uninterrupted import in_own_thread
 
 CLONE_NEWNET = 0x40000000
 FAMILIES = {"127.0.0.1": socket.AF_INET, "::1": socket.AF_INET6}
 CONNECT_TIMEOUT_S = 10.0
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 async def dial(
@@ -71,7 +69,5 @@ def socket_inside(namespace: Path, family: int) -> socket.socket:
 def _socket_inside(namespace: Path, family: int) -> socket.socket:
     """Run in a dedicated thread, which stays in the namespace."""
     with namespace.open() as file:
-        if _libc.setns(file.fileno(), CLONE_NEWNET) != 0:
-            number = ctypes.get_errno()
-            raise OSError(number, f"setns {namespace}: {os.strerror(number)}")
+        checked(libc.setns(file.fileno(), CLONE_NEWNET), f"setns {namespace}")
     return socket.socket(family, socket.SOCK_STREAM)

@@ -12,6 +12,7 @@ from ctypes import POINTER, Structure, c_char, c_int, c_size_t, c_uint, c_void_p
 from mmap import MAP_PRIVATE, mmap
 
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.libc import libc
 
 from ..relay.datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX, Address
 
@@ -41,7 +42,6 @@ class DatagramBatch:
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
-        self._libc = ctypes.CDLL(None, use_errno=True)
         # Each slot holds an address, then a datagram. Pages are allocated on first use.
         slot_bytes = ADDRESS_BYTES + DATAGRAM_BYTES_MAX
         self._memory = mmap(-1, DATAGRAMS_MAX * slot_bytes, MAP_PRIVATE)
@@ -58,7 +58,7 @@ class DatagramBatch:
 
     def receive(self) -> list[bytes]:
         """Return the waiting datagrams, up to `DATAGRAMS_MAX`. Raises OSError."""
-        count = self._libc.recvmmsg(self._sock.fileno(), self._headers, DATAGRAMS_MAX, 0, None)
+        count = libc.recvmmsg(self._sock.fileno(), self._headers, DATAGRAMS_MAX, 0, None)
         if count < 0:
             if (code := ctypes.get_errno()) == errno.EAGAIN:
                 return []
@@ -89,7 +89,7 @@ class DatagramBatch:
         slots = self._slots[first:end]
         while first < end:
             headers = ctypes.byref(self._slots[first][1])
-            sent = self._libc.sendmmsg(self._sock.fileno(), headers, end - first, 0)
+            sent = libc.sendmmsg(self._sock.fileno(), headers, end - first, 0)
             if sent < 0:
                 log.debug("response dropped", error=os.strerror(ctypes.get_errno()))
             first += max(sent, 1)  # the call stops at a reply that fails

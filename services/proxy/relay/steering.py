@@ -22,6 +22,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.libc import checked, libc
 
 from .sockets import listening_socket
 
@@ -163,7 +164,4 @@ def _bpf(command: int, layout: str, *fields: int) -> int:
     if (number := SYS_BPF.get(os.uname().machine)) is None:
         raise OSError(errno.ENOSYS, "bpf(2) is not known on this architecture")
     attributes = struct.pack(f"={layout}", *fields)
-    result = ctypes.CDLL(None, use_errno=True).syscall(number, command, attributes, len(attributes))
-    if result < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return int(result)
+    return checked(libc.syscall(number, command, attributes, len(attributes)))

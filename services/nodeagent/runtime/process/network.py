@@ -8,7 +8,6 @@ calls it in a thread.
 import ctypes
 import errno
 import hashlib
-import os
 import shutil
 import subprocess
 import threading
@@ -17,6 +16,7 @@ from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
+from pybernetes.linux.libc import checked, libc
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 
@@ -30,8 +30,6 @@ MNT_DETACH = 2
 BRIDGE_MAC, POD_MAC = b"\x02", b"\x0a\x58"
 """MAC address prefixes; both are locally administered."""
 LOOPBACK, NARROW_LOOPBACK = IPv4Interface("127.0.0.1/8"), IPv4Interface("127.0.0.1/16")
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 GID_MAP = Path("/proc/self/gid_map")
@@ -155,7 +153,7 @@ def remove_namespace(path: Path, interface: str) -> None:
     with ExitStack() as stack:
         with suppress(FileNotFoundError):
             stack.enter_context(path.open())  # or the kernel would remove the link at the same time
-        while _libc.umount2(str(path).encode(), MNT_DETACH) == 0:
+        while libc.umount2(str(path).encode(), MNT_DETACH) == 0:
             pass
         leave_namespace(interface)
     path.unlink(missing_ok=True)
@@ -183,7 +181,7 @@ def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
     def enter() -> None:
         for path in paths:
             with path.open() as namespace:
-                _check(_libc.setns(namespace.fileno(), 0), f"setns {path}")
+                checked(libc.setns(namespace.fileno(), 0), f"setns {path}")
         work()
 
     in_own_thread(enter)
@@ -191,10 +189,10 @@ def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
 
 def _unshare(path: Path, kind: int, name: str) -> None:
     """Run in a dedicated thread, which stays in the new namespace."""
-    _check(_libc.unshare(kind), "unshare")
+    checked(libc.unshare(kind), "unshare")
     source = f"/proc/self/task/{threading.get_native_id()}/ns/{name}"
-    _check(
-        _libc.mount(source.encode(), str(path).encode(), None, ctypes.c_ulong(MS_BIND), None),
+    checked(
+        libc.mount(source.encode(), str(path).encode(), None, ctypes.c_ulong(MS_BIND), None),
         f"mount {path}",
     )
 
@@ -205,7 +203,7 @@ def _join(
     """Run in a dedicated thread, which stays in the namespace."""
     with Netlink() as outside:
         with path.open() as namespace:
-            _check(_libc.setns(namespace.fileno(), CLONE_NEWNET), f"setns {path}")
+            checked(libc.setns(namespace.fileno(), CLONE_NEWNET), f"setns {path}")
         _connect(outside, path, pod, gateway, bridge, name, machine)
 
 
@@ -289,9 +287,3 @@ def _remove_forwarding(bridge: str) -> None:
     command = [iptables, "--wait", "-D", *_forward_rule(bridge)]
     while subprocess.run(command, capture_output=True, check=False).returncode == 0:
         pass
-
-
-def _check(result: int, operation: str) -> None:
-    if result != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{operation}: {os.strerror(number)}")

@@ -28,7 +28,7 @@ async def test_it_is_read_at_each_attempt_to_watch_it(tmp_path, monkeypatch, dir
     def exhausted(_flags):
         raise OSError(errno.EMFILE, "no inotify instance is left")
 
-    monkeypatch.setattr(inotify._libc, "inotify_init1", exhausted)
+    monkeypatch.setattr(inotify.libc, "inotify_init1", exhausted)
     tree = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}}
     tree["spec"] = {"containers": [container("main", "true")]}
     (tmp_path / "web.json").write_text(json.dumps(tree))
