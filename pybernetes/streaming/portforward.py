@@ -23,12 +23,13 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.transport.http.opening import Opening, Socket
 from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.pipes import Pipe
 from pybernetes.transport.spdy import frames
 from pybernetes.transport.tasks import TaskGroup
 
 from .console import PROTOCOL_HEADER
 from .idle import Idle
-from .spdy import Pipe, SocketPipe, SpdySession, SpdyStream
+from .spdy import SocketPipe, SpdySession, SpdyStream
 from .tunnels import Tunnel, tunnel
 
 PROTOCOL = "portforward.k8s.io"

@@ -3,10 +3,10 @@
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
-from typing import Protocol
 
 from pybernetes.transport.http.opening import Socket
 from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.pipes import Pipe
 from pybernetes.transport.spdy import frames
 from pybernetes.transport.spdy.connection import (
     Connection,
@@ -21,18 +21,6 @@ UNREAD_BYTES_MAX = 1 << 20
 """Unread bytes of one stream at which the whole connection stops reading."""
 CHUNK_BYTES = 64 << 10
 """Maximum data frame size, so that streams interleave."""
-
-
-class Pipe(Protocol):
-    """The underlying byte stream."""
-
-    async def read(self) -> bytes:
-        """Return the next received bytes, or b"" at EOF."""
-        ...
-
-    async def write(self, data: bytes) -> None:
-        """Send bytes. Raises Disconnected."""
-        ...
 
 
 class SocketPipe:

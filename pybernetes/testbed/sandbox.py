@@ -19,8 +19,8 @@ from typing import Any
 
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.component import yaml_text
-from pybernetes.services.nodeagent.runtime.connections import relay
 from pybernetes.services.nodeagent.runtime.localhost import connected
+from pybernetes.transport.pipes import SocketPipe, relay
 from pybernetes.transport.tasks import TaskGroup
 
 from .process import PYTHON, START_S, Reaper
@@ -164,7 +164,7 @@ async def _relay(client: socket.socket, connect: Connect) -> None:
     with suppress(OSError), await connect() as server:  # the client reports a closed connection
         for each in (client, server):
             each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        await relay(client, server, socket.SHUT_WR)
+        await relay(SocketPipe(client), SocketPipe(server), SocketPipe.write_eof)
 
 
 async def _receive(channel: socket.socket) -> socket.socket:

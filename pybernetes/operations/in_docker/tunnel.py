@@ -7,9 +7,9 @@ whenever the listening ports or FILES change.
 """
 
 import asyncio
-from contextlib import closing, suppress
+from contextlib import closing
 
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.transport.pipes import StreamPipe, relay
 
 PORT = 9_443
 """The tunnel port; below the range that clusters allocate from."""
@@ -18,7 +18,6 @@ TOKEN_VARIABLE = "PYBERNETES_TUNNEL_TOKEN"
 TOKEN_BYTES = 24
 FILES = ("cluster.json", "pki/ca.crt", "pki/admin.crt", "pki/admin.key", "pki/rotation.json")
 """The files of the data directory that the host needs to write a kubeconfig."""
-CHUNK_BYTES = 256 << 10
 BACKLOG = 1024
 DESCRIPTORS = 10_240
 """The highest file descriptor limit that all macOS versions allow.
@@ -32,17 +31,6 @@ Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 async def join(one: Stream, other: Stream) -> None:
     """Copy in both directions until both have ended or one fails; then close the streams."""
     with closing(one[1]), closing(other[1]):
-        async with TaskGroup() as tasks:
-            tasks.create_task(_copy(one, other[1]))
-            tasks.create_task(_copy(other, one[1]))
-
-
-async def _copy(source: Stream, target: asyncio.StreamWriter) -> None:
-    with suppress(OSError):
-        while chunk := await source[0].read(CHUNK_BYTES):
-            target.write(chunk)
-            await target.drain()
-        target.write_eof()
-        return
-    source[1].transport.abort()  # which also ends the other direction
-    target.transport.abort()
+        if not await relay(StreamPipe(*one), StreamPipe(*other), lambda to: to.writer.write_eof()):
+            one[1].transport.abort()
+            other[1].transport.abort()

@@ -14,13 +14,13 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import wire
-from pybernetes.services.apiserver.backends.upstream import SWITCHING, Pipe
+from pybernetes.services.apiserver.backends.upstream import SWITCHING
 from pybernetes.streaming import sockets
+from pybernetes.transport import pipes
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Reply
-from pybernetes.transport.tasks import TaskGroup
 
 from ..core.faults import Faults, SetFault, status_of
 from ..core.requests import RequestLog
@@ -244,16 +244,5 @@ class Call:
         client = self._reply.upgrade(end_to_end(answer.head.fields))
         self._reply.keep_handler()  # what a client sends just before it closes must arrive
         await client.write(answer.exchange.rest)
-
-        async def copy(source: Pipe, target: Pipe) -> None:
-            with suppress(OSError):
-                while data := await source.read():
-                    await target.write(data)
-
-        async with TaskGroup() as tasks:
-            pairs = ((client, answer.connection), (answer.connection, client))
-            copying = [tasks.create_task(copy(*pair)) for pair in pairs]
-            await asyncio.wait(copying, return_when=asyncio.FIRST_COMPLETED)
-            for task in copying:
-                task.cancel()
+        await pipes.relay(client, answer.connection)
         await answer.connection.finish()

@@ -13,6 +13,7 @@ from pybernetes.component.tls import client_ssl_context
 from pybernetes.component.trust import client_context
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.apiserver.backends.upstream import SWITCHING, Exchange, Head
+from pybernetes.transport.pipes import StreamPipe
 
 CONNECT_S: Final = 30.0
 HEAD_S: Final = 300.0
@@ -20,7 +21,6 @@ HEAD_S: Final = 300.0
 IDLE_S: Final = 5.0
 """How long a connection is kept for reuse: shorter than any idle timeout of the API server."""
 IDLE_MAX: Final = 16
-READ_BYTES: Final = 256 << 10
 
 _PER_HOP: Final = frozenset(
     {
@@ -36,22 +36,10 @@ def end_to_end(fields: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     return [(name, value) for name, value in fields if name.lower() not in _PER_HOP]
 
 
-@dataclass(slots=True)
-class Connection:
-    """A connection as a `Pipe`."""
+class Connection(StreamPipe):
+    """A connection that may be reused."""
 
-    reader: asyncio.StreamReader
-    writer: asyncio.StreamWriter
-    idle_since: float = 0.0
-
-    async def read(self) -> bytes:
-        """Return the next bytes; b"" at EOF."""
-        return await self.reader.read(READ_BYTES)
-
-    async def write(self, data: bytes) -> None:
-        """Send bytes."""
-        self.writer.write(data)
-        await self.writer.drain()
+    idle_since = 0.0
 
     async def finish(self) -> None:
         """Close after what was written has been sent."""

@@ -14,10 +14,11 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.streaming.agent_errors import translated
 from pybernetes.streaming.tunnels import tunnel
+from pybernetes.transport.pipes import Pipe
 
 from ..core import trees
 from .agents import Nodes
-from .direct import Connection, direct
+from .direct import direct
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +53,7 @@ class Upstream:
 
 
 @asynccontextmanager
-async def connected(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Connection, None]:
+async def connected(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Pipe, None]:
     """Yield a connection to the backend. Raises Unavailable."""
     if not upstream.node:
         async with direct(upstream.host, upstream.port) as pipe:

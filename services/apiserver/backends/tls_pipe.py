@@ -8,8 +8,7 @@ import ssl
 
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.transport.http.reply import Disconnected
-
-from .upstream import Pipe
+from pybernetes.transport.pipes import Pipe
 
 CHUNK_BYTES = 64 << 10
 HANDSHAKE_S = 15.0

@@ -2,28 +2,16 @@
 
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import field
-from typing import Protocol
 
 import httptools
 
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.transport.pipes import Pipe
 
 HEAD_BYTES_MAX = 64 << 10
 BODILESS = (204, 304)
 SWITCHING = 101
-
-
-class Pipe(Protocol):
-    """A bidirectional byte stream."""
-
-    async def read(self) -> bytes:
-        """Return the next bytes; b"" at EOF. Raises Disconnected."""
-        ...
-
-    async def write(self, data: bytes) -> None:
-        """Send bytes. Raises Disconnected."""
-        ...
 
 
 @dataclass(slots=True)

@@ -19,12 +19,13 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.transport import key_pairs
 from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.pipes import Pipe
 
 from ..auth.authn import User
 from ..backends import tls_pipe
 from ..backends.agents import Nodes
 from ..backends.resolving import Upstream
-from ..backends.upstream import Exchange, Pipe
+from ..backends.upstream import Exchange
 from ..core import trees
 from ..core.aggregation import conditions
 from ..core.streams.proxying import Fields

@@ -8,12 +8,12 @@ from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from pybernetes.machinery.errors import Unavailable
+from pybernetes.transport.pipes import Pipe
 
 from ..backends import tls_pipe
 from ..backends.agents import Nodes
 from ..backends.direct import dialled
 from ..backends.resolving import Upstream
-from ..backends.upstream import Pipe
 from .proxy import Proxying
 
 

@@ -8,21 +8,19 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
 
-from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.http.request import HttpError, split_target
+from pybernetes.transport.pipes import Pipe, relay
 from pybernetes.transport.tasks import TaskGroup
 
 from ..backends import tls_pipe
 from ..backends.agents import Nodes
 from ..backends.resolving import Upstream, connected
-from ..backends.upstream import SWITCHING, Exchange, Head, Pipe
+from ..backends.upstream import SWITCHING, Exchange, Head
 from ..core.streams import proxying
 from ..core.streams.pages import page_of
-
-log = get_logger("proxy")
 
 PROXY_S = 4 * 3600.0
 HEAD_S = 3600.0
@@ -143,18 +141,7 @@ async def _relay_upgraded(opening: Opening, head: Head, rest: bytes, pipe: Pipe)
     duplex = opening.raw(fields)
     if rest:
         await duplex.write(rest)
-
-    async def copy(source: Pipe, target: Pipe) -> None:
-        while data := await source.read():
-            await target.write(data)
-        raise Disconnected("one side closed the connection")
-
-    try:
-        async with TaskGroup() as tasks:
-            tasks.create_task(copy(duplex, pipe), name="proxy-up")
-            tasks.create_task(copy(pipe, duplex), name="proxy-down")
-    except* Disconnected as group:
-        log.debug("proxied connection closed", why=str(group.exceptions[0]))
+    await relay(duplex, pipe)
 
 
 def _unreachable(error: Disconnected) -> Unavailable:

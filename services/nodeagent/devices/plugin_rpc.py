@@ -16,11 +16,11 @@ from pybernetes.component.rpc.server import Context, RpcServer
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
+from pybernetes.transport.pipes import SocketPipe, relay
 from pybernetes.transport.tasks import TaskGroup
 
 from ..boundaries import contained, restarted
 from ..core.devices.allocation import HEALTHY, registration_error
-from ..runtime.connections import relay
 
 CONNECT_TIMEOUT_S: Final = 10.0
 CALL_TIMEOUT_S: Final = 30.0
@@ -154,4 +154,4 @@ async def _forward(peer: socket.socket, path: str) -> None:
     with peer, contained("device plugin registration"), socket.socket(socket.AF_UNIX) as inner:
         inner.setblocking(False)
         await asyncio.get_running_loop().sock_connect(inner, path)
-        await relay(peer, inner, socket.SHUT_RDWR)
+        await relay(SocketPipe(peer), SocketPipe(inner))

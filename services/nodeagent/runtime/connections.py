@@ -3,14 +3,13 @@
 import asyncio
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
-from typing import Any, Final
+from contextlib import asynccontextmanager
+from typing import Any
 
+from pybernetes.transport.pipes import SocketPipe, relay
 from pybernetes.transport.tasks import TaskGroup
 
 from .localhost import connected
-
-CHUNK_BYTES: Final = 64 << 10
 
 SocketFor = Callable[[str], Awaitable[socket.socket | None]]
 """`ContainerRuntime.socket_for`."""
@@ -49,21 +48,4 @@ async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerat
 async def _serve_one(front: socket.socket, pod: socket.socket) -> None:
     client, _ = await asyncio.get_running_loop().sock_accept(front)
     with client:
-        await relay(client, pod, socket.SHUT_WR)
-
-
-async def relay(one: socket.socket, other: socket.socket, shutdown: int) -> None:
-    """Copy in both directions. When one side ends, the other is shut down in mode `shutdown`."""
-    async with TaskGroup() as tasks:
-        tasks.create_task(_copy(one, other, shutdown))
-        tasks.create_task(_copy(other, one, shutdown))
-
-
-async def _copy(source: socket.socket, target: socket.socket, shutdown: int) -> None:
-    loop = asyncio.get_running_loop()
-    with suppress(OSError):  # the client reports the end of its connection
-        try:
-            while data := await loop.sock_recv(source, CHUNK_BYTES):
-                await loop.sock_sendall(target, data)
-        finally:
-            target.shutdown(shutdown)
+        await relay(SocketPipe(client), SocketPipe(pod), SocketPipe.write_eof)

@@ -9,9 +9,9 @@ from pybernetes.component.clock import Clock
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.pipes import Pipe
 
 from ..agents import Nodes
-from ..direct import Connection
 from ..resolving import Upstream, connected
 from ..tls_pipe import TlsPipe
 from ..upstream import Exchange
@@ -59,7 +59,7 @@ class Call:
 class PooledConnection:
     """One pooled connection."""
 
-    def __init__(self, destination: ConnectionKey, pipe: Connection, stack: AsyncExitStack) -> None:
+    def __init__(self, destination: ConnectionKey, pipe: Pipe, stack: AsyncExitStack) -> None:
         self.destination = destination
         self.is_used = False
         self.idle_since_s = 0.0

@@ -7,15 +7,16 @@ from urllib.parse import unquote
 
 from pybernetes.component.http_proxy import DEFAULT_PORTS, ProxyError, proxy_for, refusal
 from pybernetes.component.trust import client_context
+from pybernetes.transport.pipes import Pipe
 
-from ..direct import Connection, dialled
+from ..direct import dialled
 from ..resolving import Upstream
 from ..tls_pipe import TlsPipe
 from ..upstream import Exchange
 
 
 @asynccontextmanager
-async def external(upstream: Upstream) -> AsyncGenerator[Connection, None]:
+async def external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
     """Connect to a host outside the cluster. Raises OSError, Disconnected, Unavailable."""
     host, port = upstream.host, upstream.port
     proxy = proxy_for(upstream.scheme, host, port)
