@@ -181,6 +181,23 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: byte
     replace_file(path.resolve(), yaml_values.dump(tree).encode())
 
 
+def cluster_and_user(path: Path) -> tuple[Mapping[str, Any], ...]:
+    """Return the entries of the current context; the user is optional. Raises KubeconfigError."""
+    return _resolve_context(path, _tree(path), "", needs_user=False)[1:]
+
+
+def content(path: Path, entry: Mapping[str, Any], key: str) -> bytes:
+    """Return an entry's inline data or its file, such as `client-key`. Raises KubeconfigError."""
+    try:
+        if inline := entry.get(f"{key}-data"):
+            return base64.b64decode(str(inline), validate=True)
+        return (path.parent / str(entry[key])).read_bytes() if entry.get(key) else b""
+    except binascii.Error:
+        raise KubeconfigError(f"{path}: {key}-data: not base64") from None
+    except OSError as error:
+        raise KubeconfigError(f"{path}: {key}: {entry[key]}: {error.strerror}") from None
+
+
 def node_settings(path: Path) -> Mapping[str, str]:
     """Return the flags that a kubeconfig has for node agents. Raises KubeconfigError."""
     return _node_settings(_resolve_context(path, _tree(path), "")[1])
@@ -221,7 +238,7 @@ def _merged(paths: Sequence[Path]) -> Mapping[str, Any]:
 
 
 def _resolve_context(
-    path: Path, tree: Mapping[str, Any], context: str
+    path: Path, tree: Mapping[str, Any], context: str, *, needs_user: bool = True
 ) -> tuple[Mapping[str, Any], ...]:
     """Return a context, its cluster and its user."""
     context_name = context or str(tree.get("current-context") or "")
@@ -229,7 +246,8 @@ def _resolve_context(
         raise KubeconfigError(f"{path}: current-context: Required value")
     context_entry = _entry(path, tree, "context", context_name)
     cluster = _entry(path, tree, "cluster", str(context_entry.get("cluster") or ""))
-    return context_entry, cluster, _entry(path, tree, "user", str(context_entry.get("user") or ""))
+    user = str(context_entry.get("user") or "")
+    return context_entry, cluster, _entry(path, tree, "user", user) if user or needs_user else {}
 
 
 def _server(
@@ -277,13 +295,8 @@ def _tls(
 
 def _file(path: Path, scratch: Path, entry: Mapping[str, Any], key: str) -> Path:
     """Return the file that an entry references, or write its inline data to a scratch file."""
-    inline = entry.get(f"{key}-data")
-    if inline:
-        scratch_file = scratch / key
-        try:
-            data = base64.b64decode(str(inline), validate=True)
-        except binascii.Error:
-            raise KubeconfigError(f"{path}: {key}-data: not base64") from None
+    if entry.get(f"{key}-data"):
+        scratch_file, data = scratch / key, content(path, entry, key)
         scratch_file.touch(mode=0o600)
         scratch_file.write_bytes(data)
         return scratch_file
