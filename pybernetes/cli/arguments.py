@@ -9,11 +9,13 @@ import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from pybernetes.cluster import data_dirs, hints, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.transports import VARIABLE, Pair, chosen_pair
+
+from .parser import Parser
 
 T = TypeVar("T")
 
@@ -21,6 +23,8 @@ UP_TIMEOUT_S = 120
 UP_TIMEOUT_MAX_S = 10**9
 POD_KINDS = ("pod", "pods", "po")
 
+Add = Callable[..., argparse.Action]
+"""The `add_argument` of a parser or of a group of flags."""
 Run = Callable[[argparse.Namespace], int]
 """Runs a command, and returns the exit code. Raises ClusterError."""
 
@@ -32,18 +36,21 @@ class NotRunningError(ClusterError):
 class Commands:
     """The subcommands of a parser."""
 
-    def __init__(self, parser: argparse.ArgumentParser, *, required: bool = True) -> None:
-        self._parsers = parser.add_subparsers(required=required, metavar="COMMAND")
+    def __init__(self, parser: Parser, *, required: bool = True) -> None:
+        self._parsers = parser.add_subparsers(
+            required=required, metavar="COMMAND", prog=parser.prog
+        )
+        self.summaries: dict[str, str] = {}
+        """The first sentence of each command's help."""
 
-    def add(self, name: str, run: Run, help: str) -> argparse.ArgumentParser:
+    def add(self, name: str, run: Run, help: str, **settings: Any) -> Parser:
         """Add a command; return its parser."""
-        parser = self._parsers.add_parser(name, help=help, description=help)
+        self.summaries[name] = help.partition(". ")[0].removesuffix(".")
+        parser = self._parsers.add_parser(name, help=help, description=help, **settings)
         parser.set_defaults(command=run)
         return parser
 
-    def add_for_cluster(
-        self, name: str, run: Run, help: str, *, is_nested: bool = False
-    ) -> argparse.ArgumentParser:
+    def add_for_cluster(self, name: str, run: Run, help: str, *, is_nested: bool = False) -> Parser:
         """Add a command with --name and --data-dir. `is_nested`: its parent has them too."""
         parser = self.add(name, run, help)
         default = argparse.SUPPRESS if is_nested else None
@@ -87,7 +94,7 @@ def seconds(text: str) -> float:
     raise argparse.ArgumentTypeError(f"must be a number of seconds, 0 or more: {text!r}")
 
 
-def add_docker_login(parser: argparse.ArgumentParser) -> None:
+def add_docker_login(add: Add) -> None:
     """Add the flag --docker-login, whose value defaults to the file that Docker uses."""
     directory = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
     help = (
@@ -95,9 +102,7 @@ def add_docker_login(parser: argparse.ArgumentParser) -> None:
         " config.json in $DOCKER_CONFIG or ~/.docker; '' unsets it"
     )
     file = os.path.join(directory, "config.json")
-    parser.add_argument(
-        "--docker-login", nargs="?", const=file, metavar="FILE", type=absolute_path, help=help
-    )
+    add("--docker-login", nargs="?", const=file, metavar="FILE", type=absolute_path, help=help)
 
 
 def absolute_path(text: str) -> str:
@@ -110,6 +115,23 @@ def data_dir(arguments: argparse.Namespace) -> Path:
     if arguments.data_dir is not None:
         return data_dirs.resolve(arguments.data_dir)
     return data_dirs.directory_of(arguments.name or data_dirs.DEFAULT)
+
+
+def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
+    """Select kubectl's cluster if it is local, no flag selects one, and there is no default.
+
+    Return whether it was selected.
+    """
+    flags = ("name", "data_dir", "kubeconfig", "context")
+    if any(getattr(arguments, each, "") for each in flags) or data_dirs.exists(data_dirs.home()):
+        return False
+    from pybernetes.cluster import current
+
+    spec = current.of_kubeconfig()
+    if spec is None or not data_dirs.is_in_scope(spec.data_dir):
+        return False
+    arguments.data_dir = str(spec.data_dir)
+    return True
 
 
 def existing(arguments: argparse.Namespace) -> ClusterSpec:

@@ -7,7 +7,7 @@ from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations.backup import locations
 
-from .arguments import Commands, existing, require_control_plane
+from .arguments import Add, Commands, existing, require_control_plane
 
 NO_VOLUMES = "The data of volumes is not in a backup."
 
@@ -25,9 +25,8 @@ def add_command(commands: Commands) -> None:
     )
 
 
-def add_schedule_flags(up: argparse.ArgumentParser) -> None:
+def add_schedule_flags(add: Add) -> None:
     """Add the flags of `up` for scheduled backups."""
-    add = up.add_argument
     add(
         "--backup-to",
         metavar="DESTINATION",

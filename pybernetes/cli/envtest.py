@@ -11,7 +11,7 @@ from .arguments import Commands
 
 
 def add_command(commands: Commands) -> None:
-    help = "Print a directory with etcd and kube-apiserver for envtest's KUBEBUILDER_ASSETS."
+    help = "Print a directory for envtest's KUBEBUILDER_ASSETS. It has etcd and kube-apiserver."
     add = commands.add("envtest", _envtest, help).add_argument
     help = f"Kubernetes version, {releases.SUPPORTED}, such as 1.33 or 1.33.x (default: the latest)"
     add("version", nargs="?", default="", metavar="VERSION", help=help)

@@ -3,6 +3,7 @@
 import argparse
 import json
 import os
+import signal
 import tarfile
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -17,7 +18,7 @@ from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
 from pybernetes.operations.up import purge
 
-from . import backup, in_docker_up
+from . import backup, in_docker_up, logs
 from .arguments import data_dir, existing, without_selection
 
 ON_HOST = ("env", "kubeconfig", "console")
@@ -91,6 +92,21 @@ def _status(container: Container, arguments: argparse.Namespace, command: list[s
     return code or int(not is_forwarding)
 
 
+def _logs(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
+    if arguments.follow and container.is_running():
+        with container.attach(command) as process:
+            while process.poll() is None:
+                logs.pause()
+        if process.returncode != 128 + signal.SIGKILL:
+            return 1
+    else:
+        container.save_logs()
+        logs.show(container.directory / "logs", arguments.service, arguments.tail, follow=False)
+    if arguments.follow:
+        raise ClusterError("--follow: the container has stopped; start it with `pybernetes up`")
+    return 0
+
+
 def _down(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
     directory = container.directory
     if arguments.purge:
@@ -151,6 +167,7 @@ HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | N
     **dict.fromkeys(("why", "images", "rotate"), _run_in_container),
     "doctor": _doctor,
     "status": _status,
+    "logs": _logs,
     "down": _down,
     "load": _load,
     "backup": _backup,

@@ -18,7 +18,7 @@ from .arguments import Commands, add_timeout, data_dir, existing
 
 
 def add_command(commands: Commands) -> None:
-    help = "Run an existing cluster or machine as a systemd service, which starts at boot."
+    help = "Run an existing cluster or machine as a systemd service. It starts at boot."
     add_restart_flags(commands.add_for_cluster("install", _install, help))
 
 

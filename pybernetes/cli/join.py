@@ -50,7 +50,7 @@ def add_command(commands: Commands) -> None:
     add("--runtime", metavar="NAME", help=help)
     add("--cri-socket", metavar="URL", help=f"CRI endpoint (default {CONTAINERD})")
     add("--images", metavar="MODE", help="as for `up` (default: as on HOST)")
-    add_docker_login(join)
+    add_docker_login(add)
     add("--provider-id", metavar="ID", help="spec.providerID of the Node")
     add_timeout(join)
 

@@ -13,17 +13,28 @@ import pybernetes
 from pybernetes.cluster import data_dirs, forks, hints
 from pybernetes.cluster.spec import ClusterError
 
-from .arguments import Commands, NotRunningError, data_dir, own_clusters
+from .arguments import Commands, NotRunningError, data_dir, follow_kubeconfig, own_clusters
+from .parser import Parser
 
-COMMANDS = (
-    *("up", "down", "backup", "restore", "recover", "rotate", "load", "images", "status", "why"),
-    *("doctor", "console", "chaos", "explore", "monitoring", "list", "kubeconfig", "token", "join"),
-    *("leave", "remove", "env", "envtest", "protos", "install", "uninstall", "supervise"),
-)
-"""The commands in `--help` order.
+GROUPS = {
+    "run a cluster": ("up", "down", "list", "env", "kubeconfig", "load", "images"),
+    "find problems": ("status", "why", "logs", "console", "doctor", "monitoring"),
+    "test applications and operators": ("kind", "envtest", "explore", "chaos"),
+    "add and remove machines": ("token", "join", "leave", "remove"),
+    "back up and maintain": ("backup", "restore", "recover", "rotate"),
+    "run as a service": ("install", "uninstall", "supervise"),
+    "other commands": ("completion", "protos", "version"),
+}
+"""The commands as `--help` lists them.
 
-Each is a module of this package with an `add_command` function.
+Each but kind is a module of this package with an `add_command` function.
 """
+COMMANDS = tuple(name for names in GROUPS.values() for name in names)
+EXAMPLES = (
+    "pybernetes up --full       # start a cluster",
+    'eval "$(pybernetes env)"   # point kubectl at it',
+    "pybernetes up --help       # show a command's flags",
+)
 READ_ONLY = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", "images")
 """The commands that may take their cluster from the kubeconfig. All others never guess."""
 
@@ -34,14 +45,21 @@ def main(argv: Sequence[str] | None = None) -> int:
     # invoked through a symlink
     if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":
         words = ["kind", *words]
+    if not words and "_ARGCOMPLETE" in os.environ:  # the user has pressed Tab
+        from .completion import complete
+
+        complete(build_parser(_commands_for(os.environ.get("COMP_LINE", "").split(" ")[1:-1])))
+    if not words or words[0] == "help":
+        words = [*words[1:], "--help"]
     arguments = argparse.Namespace()
     try:
         _open_standard_streams()
-        if words and words[0] == "kind":  # kind has its own parser
+        if words[0] == "kind":  # kind has its own parser
             arguments = argparse.Namespace(command=_kind, rest=words[1:])
+        elif (flag := words[0].partition("=")[0]) in ("--name", "--data-dir"):
+            _root_parser().error(f"{flag} must follow the command")
         else:
-            names = words[:1] if words and words[0] in COMMANDS else COMMANDS
-            build_parser(names).parse_args(words or ["--help"], arguments)
+            build_parser(_commands_for(words)).parse_args(words, arguments)
         if "operator" in arguments:  # `explore` takes the words after -- as they are
             arguments.words = words
         code = _run(words, arguments)
@@ -67,15 +85,22 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(f"pybernetes: {where}: {error.strerror or error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("pybernetes: interrupted", file=sys.stderr)
+        if words[0] != "logs":  # Ctrl-C is the normal end of --follow
+            print("pybernetes: interrupted", file=sys.stderr)
         return 130
+
+
+def _commands_for(words: Sequence[str]) -> Sequence[str]:
+    return words[:1] if words and words[0] in COMMANDS else COMMANDS
 
 
 def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
     is_in_docker = getattr(arguments, "in_docker", False)
     with suppress(ClusterError):  # the command reports an invalid directory, if it needs one
-        if words[0] in READ_ONLY:
-            _follow_kubeconfig(words[0], arguments)
+        may_follow = words[0] in READ_ONLY and (words[0] != "doctor" or _has_usable_packages())
+        if may_follow and follow_kubeconfig(arguments):
+            flag = hints.flag_for(data_dir(arguments))
+            print(f"Using kubectl's current cluster: {flag}", file=sys.stderr)
         is_in_docker |= "data_dir" in arguments and data_dirs.is_in_docker(data_dir(arguments))
     if is_in_docker:
         from . import in_docker
@@ -90,23 +115,11 @@ def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
     return int(arguments.command(arguments))
 
 
-def _follow_kubeconfig(command: str, arguments: argparse.Namespace) -> None:
-    """Select kubectl's cluster if it is local, no flag selects one, and there is no default."""
-    if any(getattr(arguments, each, "") for each in ("name", "data_dir", "kubeconfig", "context")):
-        return
-    if data_dirs.exists(data_dirs.home()):
-        return
-    if command == "doctor":  # it must report the broken packages that `current` cannot import
-        from pybernetes.operations.doctor import checks, packages
+def _has_usable_packages() -> bool:
+    """`doctor` must report the broken packages that `follow_kubeconfig` would fail to import."""
+    from pybernetes.operations.doctor import checks, packages
 
-        if packages.checks()[0].status == checks.ERROR:
-            return
-    from pybernetes.cluster import current
-
-    spec = current.of_kubeconfig()
-    if spec and data_dirs.is_in_scope(spec.data_dir):
-        arguments.data_dir = str(spec.data_dir)
-        print(f"Using kubectl's current cluster: {hints.flag_for(spec.data_dir)}", file=sys.stderr)
+    return packages.checks()[0].status != checks.ERROR
 
 
 def _open_standard_streams() -> None:
@@ -116,24 +129,42 @@ def _open_standard_streams() -> None:
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), "w", closefd=False))
 
 
-class _Version(argparse._VersionAction):
+class _Version(argparse.Action):
     """Looks up the version only if --version is given."""
 
-    def __call__(self, *arguments: Any, **options: Any) -> None:
-        self.version = f"pybernetes {pybernetes.__version__}"
-        super().__call__(*arguments, **options)
+    def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> None:
+        print(f"pybernetes {pybernetes.__version__}")
+        parser.exit()
 
 
-def build_parser(names: Sequence[str] = COMMANDS) -> argparse.ArgumentParser:
+def build_parser(names: Sequence[str] = COMMANDS) -> Parser:
     """Return a parser for these commands, importing no others. docs/cli.md is generated from it."""
-    parser = argparse.ArgumentParser(
-        prog="pybernetes", description="Run Kubernetes clusters on this machine."
-    )
-    parser.add_argument("--version", action=_Version)
-    commands = Commands(parser)
+    parser = _root_parser()
+    commands = Commands(parser, required=False)  # so that a mistyped flag is reported first
+    parser.set_defaults(command=lambda _: parser.error("a command is required"))
     for name in names:
-        importlib.import_module(f".{name}", __package__).add_command(commands)
-    commands.add("kind", _kind, "Manage clusters with kind's arguments.")
+        if name != "kind":
+            importlib.import_module(f".{name}", __package__).add_command(commands)
+        elif names == COMMANDS:  # its module is slow to import
+            commands.add(name, _kind, "Manage clusters with kind's arguments.")
+        else:  # for completion
+            from . import kind
+
+            commands.add(name, _kind, "", parents=[kind.build_parser()], add_help=False)
+    if names == COMMANDS:
+        parser.overview, parser.examples = _root_parser(), EXAMPLES
+        for title, members in GROUPS.items():
+            group = parser.overview.add_argument_group(title)
+            for name in members:
+                group.add_argument(name, help=commands.summaries[name])
+    return parser
+
+
+def _root_parser() -> Parser:
+    description = "Run Kubernetes clusters on this machine."
+    parser = Parser("pybernetes", "%(prog)s COMMAND [FLAGS]", description)
+    help = "print the version"
+    parser.add_argument("--version", action=_Version, nargs=0, default=argparse.SUPPRESS, help=help)
     return parser
 
 

@@ -4,7 +4,6 @@ import argparse
 import shlex
 import sys
 import time
-from collections.abc import Callable
 from typing import Any
 
 from pybernetes.cluster import data_dirs, hints, networks, run_dir
@@ -27,6 +26,7 @@ from pybernetes.operations.machines import local
 from pybernetes.operations.up import bring_up, flag_of
 
 from .arguments import (
+    Add,
     Commands,
     CommaSeparated,
     absolute_path,
@@ -59,131 +59,151 @@ def add_command(commands: Commands) -> None:
     up = commands.add_for_cluster(
         "up", _up, "Create or start a cluster and wait until it is ready."
     )
+    up.usage = "%(prog)s [FLAGS]"
+    up.examples = (
+        "pybernetes up --full",
+        "pybernetes up --name test --nodes 3 --kubernetes-version 1.34",
+    )
+    _add_common_flags(up.add_argument)
+    add_timeout(up)
+    for title, add_flags in (
+        ("pods and images", _add_pod_flags),
+        ("nodes and autoscaling", _add_node_flags),
+        ("network", _add_network_flags),
+        ("control plane", _add_control_plane_flags),
+        ("store and backups", _add_store_flags),
+        ("several machines", _add_machine_flags),
+        ("other", _add_other_flags),
+    ):
+        add_flags(up.add_argument_group(title).add_argument)
+
+
+def _add_common_flags(add: Add) -> None:
     help = (
         "run pods as Kubernetes does, each on its image and in its own network with cluster DNS;"
         " short for --images always --rootless-network isolated"
     )
-    up.add_argument("--full", action="store_true", help=help)
-    help = (
-        "create the cluster in one privileged Docker container, which needs no root; later"
-        " commands remember it"
-    )
-    up.add_argument("--in-docker", action="store_true", help=help)
-    help = (
-        "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
-    )
-    up.add_argument("--base-image", metavar="IMAGE", help=help)
-    _add_release_flags(up)
-    add_docker_login(up)
-    _add_spec_flags(up)
-    _add_size_flags(up)
-    add_schedule_flags(up)
-    _add_machine_flags(up)
-
-
-def _add_release_flags(parser: argparse.ArgumentParser) -> None:
+    add("--full", action="store_true", help=help)
+    help = "number of nodes; can change while the cluster runs (default 1)"
+    add("--nodes", metavar="N", type=int, help=help)
     help = (
         f"Kubernetes version whose API to emulate, {releases.SUPPORTED}; can be raised after"
         f" `down`, but not lowered (default {releases.DEFAULT.name})"
     )
-    parser.add_argument("--kubernetes-version", metavar="VERSION", help=help)
-    help = "feature gates of the API, as NAME=true or NAME=false; repeatable; '' unsets them"
-    parser.add_argument("--feature-gates", metavar="LIST", action=CommaSeparated, help=help)
+    add("--kubernetes-version", metavar="VERSION", help=help)
+    help = (
+        "create the cluster in one privileged Docker container, which needs no root; later"
+        " commands remember it"
+    )
+    add("--in-docker", action="store_true", help=help)
 
 
-def _add_spec_flags(up: argparse.ArgumentParser) -> None:
-
-    def flag(name: str, metavar: str, help: str, type: Callable[[str], Any] = str) -> None:
-        up.add_argument(name, metavar=metavar, help=help, type=type)
-
-    flag("--stores", "N", "number of store (etcd) members: 1, 3 or 5 (default 1)", int)
-    flag("--nodes", "N", "number of nodes; can change while the cluster runs (default 1)", int)
-    flag("--simulated-nodes", "N", "number of simulated nodes, which run no containers", int)
-    flag("--simulated-config", "FILE", "YAML settings for simulated nodes and pods", absolute_path)
-    flag("--runtime", "NAME", "container runtime: auto, process, docker or cri (default auto)")
-    flag("--cri-socket", "URL", f"CRI endpoint for --runtime cri (default {CONTAINERD})")
-    flag(
-        "--images",
-        "MODE",
-        "whether the process runtime uses images: always, never (run the host's programs), or"
-        " auto (if the image is loaded or the host lacks the command; default)",
+def _add_pod_flags(add: Add) -> None:
+    help = "container runtime: auto, process, docker or cri (default auto)"
+    add("--runtime", metavar="NAME", help=help)
+    help = (
+        "whether the process runtime uses images: always, never (run the host's programs), or auto"
+        " (if the image is loaded or the host lacks the command; default)"
     )
-    flag("--api-address", "IP", "API server address; set it so other hosts can join the cluster")
-    flag("--api-port", "PORT", "API server port (default 6443, or a free port)", int)
-    flag("--pod-cidr", "CIDR", "pod IP range, a /16 (default: a free range)")
-    flag("--service-cidr", "CIDR", "Service cluster IP range, a /16 (default: a free range)")
-    up.add_argument(
-        "--no-masquerade",
-        metavar="CIDR",
-        action=CommaSeparated,
-        help="network that sees pod IPs instead of this machine's address, and must route them"
-        " back; repeatable; '' unsets it",
+    add("--images", metavar="MODE", help=help)
+    add_docker_login(add)
+    help = f"CRI endpoint for --runtime cri (default {CONTAINERD})"
+    add("--cri-socket", metavar="URL", help=help)
+    help = (
+        "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
     )
-    flag(
-        "--vxlan",
-        "MODE",
-        "when pod traffic between machines uses VXLAN: auto (across routers; default), or always"
-        " (for networks that drop packets from pod IPs, as most clouds do)",
-    )
-    up.add_argument(
-        "--load-balancer",
-        action=argparse.BooleanOptionalAction,
-        help="give Services of type LoadBalancer an address (default: on)",
-    )
-    flag(
-        "--ingress",
-        "MODE",
-        "built-in Ingress and Gateway API controller: auto (on 127.0.0.1 at ports 80 and 443, or"
-        " free ones; default), two other ports such as 8080,8443, or off",
-    )
-    flag(
-        "--load-balancer-cidr",
-        "CIDR",
-        "range of those addresses, such as one that the LAN routes to this machine; '' unsets it"
-        " (default: the last /20 of the Service range)",
-    )
-    flag(
-        "--rootless-network",
-        "MODE",
-        "network of pods without root: host (shared with this machine; default) or isolated (one"
-        " for each pod, with cluster DNS, as root clusters always have)",
-    )
-    help = "controllers to run: '*' enables all (default), 'foo' enables foo, '-foo' disables foo"
-    up.add_argument("--controllers", metavar="LIST", action=CommaSeparated, help=help)
-    flag("--scheduler-config", "FILE", "KubeSchedulerConfiguration; '' unsets it", absolute_path)
-    flag(
-        "--certificate-lifetime",
-        "DURATION",
-        "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)",
-    )
-    flag("--transport", "NAME", "gRPC implementation: h2 (built in, faster; default) or grpcio")
-    flag("--context", "NAME", "kubeconfig context name (default pybernetes, or pybernetes-NAME)")
-    add_timeout(up)
-    flag("--owner", "PID", "stop the cluster when this process exits", int)
+    add("--base-image", metavar="IMAGE", help=help)
 
 
-def _add_size_flags(up: argparse.ArgumentParser) -> None:
-    for flag, what in (
-        ("--node-cpu", "CPU capacity of each node, such as 2 or 500m"),
-        ("--node-memory", "memory capacity of each node, such as 4Gi"),
-    ):
-        help = f"{what}; can change while the cluster runs; '' unsets it (default: the machine's)"
-        up.add_argument(flag, metavar="QUANTITY", help=help)
+def _add_node_flags(add: Add) -> None:
+    help = (
+        "CPU capacity of each node, such as 2 or 500m; can change while the cluster runs; ''"
+        " unsets it (default: the machine's)"
+    )
+    add("--node-cpu", metavar="QUANTITY", help=help)
+    help = (
+        "memory capacity of each node, such as 4Gi; can change while the cluster runs; '' unsets"
+        " it (default: the machine's)"
+    )
+    add("--node-memory", metavar="QUANTITY", help=help)
     help = "add nodes for Pending pods, up to N in all, and remove unneeded ones; 0 turns it off"
-    up.add_argument("--max-nodes", metavar="N", type=int, help=help)
+    add("--max-nodes", metavar="N", type=int, help=help)
     help = "how long an added node must be unneeded before it is removed (default 10m)"
-    up.add_argument("--scale-down-delay", metavar="DURATION", help=help)
+    add("--scale-down-delay", metavar="DURATION", help=help)
     help = "a node is needed while pods request this share of its CPU or memory (default 0.5)"
-    up.add_argument("--scale-down-threshold", metavar="SHARE", type=float, help=help)
+    add("--scale-down-threshold", metavar="SHARE", type=float, help=help)
+    help = "number of simulated nodes, which run no containers"
+    add("--simulated-nodes", metavar="N", type=int, help=help)
+    help = "YAML settings for simulated nodes and pods"
+    add("--simulated-config", metavar="FILE", type=absolute_path, help=help)
+
+
+def _add_network_flags(add: Add) -> None:
+    help = (
+        "built-in Ingress and Gateway API controller: auto (on 127.0.0.1 at ports 80 and 443, or"
+        " free ones; default), two other ports such as 8080,8443, or off"
+    )
+    add("--ingress", metavar="MODE", help=help)
+    help = "give Services of type LoadBalancer an address (default: on)"
+    add("--load-balancer", action=argparse.BooleanOptionalAction, help=help)
+    help = (
+        "range of LoadBalancer addresses, such as one that the LAN routes to this machine; ''"
+        " unsets it (default: the last /20 of the Service range)"
+    )
+    add("--load-balancer-cidr", metavar="CIDR", help=help)
+    help = (
+        "network of pods without root: host (shared with this machine; default) or isolated (one"
+        " for each pod, with cluster DNS, as root clusters always have)"
+    )
+    add("--rootless-network", metavar="MODE", help=help)
+    add("--pod-cidr", metavar="CIDR", help="pod IP range, a /16 (default: a free range)")
+    help = "Service cluster IP range, a /16 (default: a free range)"
+    add("--service-cidr", metavar="CIDR", help=help)
+    help = (
+        "network that sees pod IPs instead of this machine's address, and must route them back;"
+        " repeatable; '' unsets it"
+    )
+    add("--no-masquerade", metavar="CIDR", action=CommaSeparated, help=help)
+
+
+def _add_control_plane_flags(add: Add) -> None:
+    help = "API server address; set it so other hosts can join the cluster"
+    add("--api-address", metavar="IP", help=help)
+    help = "API server port (default 6443, or a free port)"
+    add("--api-port", metavar="PORT", type=int, help=help)
+    help = "extra name or IP in the API server's certificate; repeatable; '' unsets it"
+    add("--tls-san", dest="tls_sans", metavar="NAME", action=CommaSeparated, help=help)
+    help = "kubeconfig context name (default pybernetes, or pybernetes-NAME)"
+    add("--context", metavar="NAME", help=help)
+    help = "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)"
+    add("--certificate-lifetime", metavar="DURATION", help=help)
+    help = "feature gates of the API, as NAME=true or NAME=false; repeatable; '' unsets them"
+    add("--feature-gates", metavar="LIST", action=CommaSeparated, help=help)
+    help = "controllers to run: '*' enables all (default), 'foo' enables foo, '-foo' disables foo"
+    add("--controllers", metavar="LIST", action=CommaSeparated, help=help)
+    help = "KubeSchedulerConfiguration; '' unsets it"
+    add("--scheduler-config", metavar="FILE", type=absolute_path, help=help)
     help = (
         "API server processes behind its port (default 0: one, but half of the CPUs, at most 4,"
         " with several machines or at least 1000 --simulated-nodes)"
     )
-    up.add_argument("--apiserver-workers", metavar="N", type=int, help=help)
+    add("--apiserver-workers", metavar="N", type=int, help=help)
+    help = "gRPC implementation: h2 (built in, faster; default) or grpcio"
+    add("--transport", metavar="NAME", help=help)
 
 
-def _add_machine_flags(up: argparse.ArgumentParser) -> None:
-    add = up.add_argument
+def _add_store_flags(add: Add) -> None:
+    help = "number of store (etcd) members: 1, 3 or 5 (default 1)"
+    add("--stores", metavar="N", type=int, help=help)
+    add_schedule_flags(add)
+    help = "comma-separated URLs of an etcd cluster to use instead of the built-in store"
+    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
+    for name, flag in external_etcd.FLAGS.items():
+        help = f"{external_etcd.HELP[name]}; it is copied into the data directory"
+        add(flag, dest=name, metavar="FILE", type=data_dirs.resolve, help=help)
+
+
+def _add_machine_flags(add: Add) -> None:
     help = (
         "let machines join; implies --images always and Kubernetes' node timeouts, and"
         " --api-address defaults to this machine's address"
@@ -192,20 +212,22 @@ def _add_machine_flags(up: argparse.ArgumentParser) -> None:
     help = "with --multi-machine: name of this machine and its Node (default: the host name)"
     add("--machine-name", metavar="NAME", help=help)
     help = (
+        "when pod traffic between machines uses VXLAN: auto (across routers; default), or always"
+        " (for networks that drop packets from pod IPs, as most clouds do)"
+    )
+    add("--vxlan", metavar="MODE", help=help)
+    help = "external: a cloud controller manager initializes nodes and provides load balancers"
+    add("--cloud-provider", metavar="NAME", help=help)
+    add("--provider-id", metavar="ID", help="spec.providerID of the Node")
+
+
+def _add_other_flags(add: Add) -> None:
+    add("--owner", metavar="PID", type=int, help="stop the cluster when this process exits")
+    help = (
         "shrink nodes even below their pods' requests; restart this machine's services even if the"
         " store loses its quorum meanwhile"
     )
     add("--force", action="store_true", help=help)
-    help = "extra name or IP in the API server's certificate; repeatable; '' unsets it"
-    add("--tls-san", dest="tls_sans", metavar="NAME", action=CommaSeparated, help=help)
-    help = "external: a cloud controller manager initializes nodes and provides load balancers"
-    add("--cloud-provider", metavar="NAME", help=help)
-    add("--provider-id", metavar="ID", help="spec.providerID of the Node")
-    help = "comma-separated URLs of an etcd cluster to use instead of the built-in store"
-    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
-    for name, flag in external_etcd.FLAGS.items():
-        help = f"{external_etcd.HELP[name]}; it is copied into the data directory"
-        add(flag, dest=name, metavar="FILE", type=data_dirs.resolve, help=help)
 
 
 def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) -> dict[str, Any]:

@@ -62,8 +62,12 @@ def for_running_clusters(command: str) -> list[str]:
         return [
             f"pybernetes {command} {flag_for(each.directory) or f'--name {data_dirs.DEFAULT}'}"
             for each in data_dirs.find()
-            if each.state in ("up", "unsupervised")
-            and data_dirs.is_in_scope(each.directory)
-            and each.directory.stat().st_uid == os.geteuid()
+            if each.state in ("up", "unsupervised") and _is_own(each.directory)
         ]
     return []
+
+
+def _is_own(directory: Path) -> bool:
+    with suppress(FileNotFoundError):  # just deleted
+        return data_dirs.is_in_scope(directory) and directory.stat().st_uid == os.geteuid()
+    return False

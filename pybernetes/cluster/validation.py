@@ -20,6 +20,13 @@ CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 MACHINE_NAME_MAX = 63
 """The limit of the value of the Node's label kubernetes.io/hostname."""
 RUNTIMES = ("auto", "process", "docker", "cri", "fake")
+CHOICES: dict[str, tuple[str, ...]] = {
+    "runtime": RUNTIMES,
+    "images": IMAGES,
+    "rootless_network": ROOTLESS_NETWORKS,
+    "vxlan": ("auto", "always"),
+    "transport": tuple(Pair),
+}
 NOT_ROOTLESS = (
     "needs root. A rootless cluster cannot become one, not even through a backup, because its pod"
     " and Service IPs are loopback addresses: create a new cluster as root, and apply your"
@@ -134,14 +141,9 @@ def validate_release(spec: ClusterSpec) -> None:
 
 
 def _validate_choices(spec: ClusterSpec) -> None:
-    for flag, value, supported in (
-        ("--runtime", spec.runtime, RUNTIMES),
-        ("--images", spec.images, IMAGES),
-        ("--rootless-network", spec.rootless_network, ROOTLESS_NETWORKS),
-        ("--vxlan", spec.vxlan, ("auto", "always")),
-        ("--transport", spec.transport, tuple(Pair)),
-    ):
-        if value not in supported:
+    for field, supported in CHOICES.items():
+        if (value := getattr(spec, field)) not in supported:
+            flag = "--" + field.replace("_", "-")
             choices_text = ", ".join(f'"{name}"' for name in supported)
             raise ClusterError(
                 f'{flag}: Unsupported value: "{value}": supported values: {choices_text}'

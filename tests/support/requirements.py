@@ -86,6 +86,8 @@ REQUIREMENTS = {
         check=lambda: _output("docker", "version") is not None,
         implies=("root", "busybox"),
     ),
+    "fish": Requirement("fish"),
+    "zsh": Requirement("zsh"),
     "dockerd": Requirement("docker.io", implies=("root", "busybox")),
     "containerd": Requirement("containerd", implies=("root", "busybox", "ctr")),
     "ctr": Requirement("containerd"),

@@ -8,6 +8,7 @@ from typing import Any
 from pybernetes.cluster.spec import ClusterError
 
 from ..arguments import POD_KINDS, Commands
+from ..parser import Parser
 
 
 def add_command(commands: Commands) -> None:
@@ -43,12 +44,12 @@ def add_command(commands: Commands) -> None:
         help="namespace of TARGET (default: the pod's)",
     )
     add("--port", default="", help="port of TARGET, such as 80, 53/UDP or http (default: all)")
-    why_parser.parse_known_args = partial(_parse, why_parser)  # type: ignore[method-assign, assignment]
+    why_parser.parse_known_args = partial(_parse, why_parser)  # type: ignore[method-assign]
 
 
-def _parse(why_parser: argparse.ArgumentParser, *args: Any) -> tuple[argparse.Namespace, list[str]]:
+def _parse(why_parser: Parser, *args: Any) -> tuple[argparse.Namespace, list[str]]:
     """Accept `KIND -n NAMESPACE NAME` as kubectl does; argparse alone may not."""
-    parsed, rest = argparse.ArgumentParser.parse_known_args(why_parser, *args)
+    parsed, rest = Parser.parse_known_args(why_parser, *args)
     if parsed.object and parsed.object_name is None and rest and not rest[0].startswith("-"):
         parsed.object_name = rest.pop(0)
     return parsed, rest

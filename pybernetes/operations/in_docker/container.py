@@ -155,6 +155,13 @@ class Container:
         for line in self.lines(arguments):
             print(line, end="", flush=True)
 
+    def attach(self, arguments: Sequence[str]) -> subprocess.Popen[bytes]:
+        """Start `pybernetes` inside, with this process's output, until its `stdin` is closed."""
+        # Docker itself leaves a command running when its client exits.
+        script = 'exec 3<&0; { cat <&3; kill $$; } >/dev/null 2>&1 & exec pybernetes "$@"'
+        command = ("docker", "exec", "--interactive", self.name, "sh", "-c", script, "sh")
+        return subprocess.Popen((*command, *arguments), stdin=subprocess.PIPE)
+
     def _on_host(self, text: str) -> str:
         directory, flag = str(self.directory), hints.flag_for(self.directory)
         if text.startswith(("{", "[")):

@@ -175,6 +175,13 @@ def check_commands(host):
     assert host.run("why") == "No problems found in the cluster.\n"
     assert host.run("why", "--kubeconfig", machine.kubeconfig) == host.run("why")
     assert "dns" in host.run("doctor").lower()
+    last_line = ("logs", "apiserver", "--tail=1")
+    assert host.run(*last_line).startswith("timestamp=")
+    command = (*WITHOUT_LINUX, "pybernetes", *last_line, "-f")
+    with machine.start(*command, stdout=subprocess.PIPE) as logs:  # ends with its pipe
+        assert logs.stdout.readline().startswith("timestamp=")
+    container = host.status()["docker"]["container"]
+    until(lambda: "--tail=1" in machine.run("docker", "top", container), False)
     command = (*WITHOUT_LINUX, "pybernetes", "console", "--no-browser")
     with machine.start(*command, stdout=subprocess.PIPE) as console:
         assert console.stdout.readline().endswith("6443 as kubernetes-admin.\n")
@@ -225,6 +232,7 @@ def check_restore(host):
     machine.kubectl("delete", "ingress", "web")
     host.run("down")
     assert host.attempt("status").stdout == "The cluster is down.\n"
+    assert "apiserver" in host.run("logs")
     assert "Docker responds" in host.run("doctor", "--name=default")
     assert IMAGE in host.run("images")
     assert machine.run("docker", "ps", "--quiet") == ""
@@ -247,5 +255,9 @@ def check_second_cluster(host):
     assert clusters == [("default", "up", "127.0.0.1:6443"), ("two", "up", "127.0.0.1:6444")]
     kubeconfig = machine.data_dir / "clusters/two/kubeconfig"
     machine.run("kubectl", f"--kubeconfig={kubeconfig}", "--context=pybernetes-two", "get", "nodes")
+    refused = host.attempt("rotate", "finish", "--name=two")
+    assert "`pybernetes rotate start --name two`" in refused.stderr
+    elsewhere = {"PYBERNETES_DATA_DIR": str(kubeconfig.parents[1]), "KUBECONFIG": str(kubeconfig)}
+    assert "Container:    pybernetes-two-" in host.run("status", **elsewhere)
     host.run("down", "--purge", "--name=two")
     host.wait_for_page(80)

@@ -40,4 +40,4 @@ def test_the_flag_is_the_shortest_one(tmp_path: Path, monkeypatch: pytest.Monkey
 def test_all_commands_that_select_a_cluster_are_known() -> None:
     entries = runpy.run_path(str(ROOT / "tools/released_api.py"))["flag_entries"]
     names = {name for name, flags in entries("", build_parser()) if "--data-dir" in flags}
-    assert {each.removeprefix("command").strip() for each in names} <= set(hints.COMMANDS)
+    assert {each.removeprefix("command").strip() for each in names} == set(hints.COMMANDS)

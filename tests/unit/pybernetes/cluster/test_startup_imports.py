@@ -13,7 +13,7 @@ SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(pro
 @pytest.mark.parametrize(
     ("code", "unwanted"),
     [
-        (CLI, ["asyncio", "importlib.metadata", "ssl"]),
+        (CLI, ["argcomplete", "asyncio", "difflib", "importlib.metadata", "ssl"]),
         (CERTIFICATES, ["asyncio", "grpc"]),
         (SUPERVISOR, ["aiodocker", "cryptography", "email", "numpy", "rich", "yaml"]),
     ],

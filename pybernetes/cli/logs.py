@@ -1,0 +1,68 @@
+"""The command `pybernetes logs`."""
+
+import argparse
+import re
+import select
+import sys
+import time
+from contextlib import closing
+from pathlib import Path
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations import logs
+
+from .arguments import Commands, existing
+
+POLL_S = 0.1
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+
+
+def add_command(commands: Commands) -> None:
+    parser = commands.add_for_cluster("logs", _logs, "Print the logs of a cluster's services.")
+    add = parser.add_argument
+    help = "such as apiserver, supervisor, node-1, or node for all nodes (default: all services)"
+    add("service", nargs="?", default="", metavar="SERVICE", help=help)
+    add("-f", "--follow", action="store_true", help="keep printing new lines")
+    add("--tail", type=_count, metavar="N", help="start with the last N lines of each service")
+
+
+def _count(text: str) -> int:
+    if not (text.isascii() and text.isdigit()):
+        raise argparse.ArgumentTypeError(f"must be a number of lines, 0 or more: {text!r}")
+    return min(int(text), sys.maxsize)
+
+
+def _logs(arguments: argparse.Namespace) -> int:
+    show(existing(arguments).logs, arguments.service, arguments.tail, follow=arguments.follow)
+    return 0
+
+
+def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> None:
+    """Print logs, with the name of their service unless it was given. Raises ClusterError."""
+    if not (known := logs.services(directory)):
+        raise ClusterError(f"there are no logs in {directory}")
+    if not (names := logs.services(directory, service)):
+        raise ClusterError(
+            f"there is no service {service!r}; choose from {', '.join(known)}. For a pod, use"
+            " `kubectl logs`"
+        )
+    width = max(map(len, names))
+    with closing(logs.batches(directory, service, tail, follow=follow)) as batches:
+        for lines in batches:
+            for line in lines:
+                text = line.text.decode(errors="backslashreplace").removesuffix("\n")
+                text = _CONTROL.sub(lambda match: repr(match[0])[1:-1], text)
+                print(text if line.service == service else f"{line.service:<{width}}  {text}")
+            if not follow:
+                return
+            pause()
+
+
+def pause() -> None:
+    """Wait for new lines. Raises BrokenPipeError without a reader, as after `| grep -m1 TEXT`."""
+    sys.stdout.flush()
+    time.sleep(POLL_S)
+    poll = select.poll()
+    poll.register(sys.stdout, select.POLLOUT)
+    if any(events & (select.POLLERR | select.POLLHUP) for _, events in poll.poll(0)):
+        raise BrokenPipeError
