@@ -38,14 +38,3 @@ export function bytes(value) {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(value, 1)) / 10));
   return `${number(value / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
-
-// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal control sequences start with ESC
-const CONTROL_SEQUENCE = /\u001b\[[0-9;?]*[A-Za-z]/g;
-
-/**
- * Removes a terminal's color codes and other control sequences.
- * @param {string} text
- */
-export function plain(text) {
-  return text.replace(CONTROL_SEQUENCE, "");
-}

@@ -2,7 +2,7 @@
 
 import { watch } from "./connection.js";
 import { h, render, successive } from "./dom.js";
-import { plain } from "./format.js";
+import { logStyler } from "./escapes.js";
 import { options, searchBox } from "./parts.js";
 import { currentRoute, remember } from "./urls.js";
 
@@ -21,8 +21,9 @@ const TIMESTAMP = /^(\d{4}-\d\d-\d\dT[\d:]{8})(?:\.(\d+))?Z /;
  * @param {string} label
  * @param {string} line
  * @param {string} lastTime The time of a line that has none.
+ * @param {ReturnType<typeof logStyler>} styled
  */
-function logLine(pod, label, line, lastTime) {
+function logLine(pod, label, line, lastTime, styled) {
   const [prefix = "", seconds, fraction = ""] = line.match(TIMESTAMP) ?? [];
   const time = seconds ? `${seconds}.${fraction.padEnd(9, "0")}` : lastTime;
   return h(
@@ -30,7 +31,7 @@ function logLine(pod, label, line, lastTime) {
     { "data-pod": pod, "data-time": time },
     seconds && h("small", { class: "time" }, `${time.slice(0, -6)}Z `),
     label && h("small", {}, `${label} `),
-    `${plain(line.slice(prefix.length))}\n`,
+    styled(`${line.slice(prefix.length)}\n`),
   );
 }
 
@@ -48,19 +49,24 @@ function logText() {
     "aria-live": "off",
     "aria-label": "Log",
   });
+  /** @type {Map<string, ReturnType<typeof logStyler>>} */
+  const stylers = new Map();
   let filter = "";
   const isHidden = (/** @type {string} */ line) => !line.toLowerCase().includes(filter);
   return {
     element,
     remove(/** @type {string} */ pod) {
-      for (const line of element.querySelectorAll("span")) if (line.dataset.pod === pod) line.remove();
+      stylers.delete(pod);
+      for (const line of [...element.children]) if (line.getAttribute("data-pod") === pod) line.remove();
     },
     /** Merges a pod's new lines in. Its own lines keep their order, even if its clock steps back. */
     add(/** @type {string} */ pod, /** @type {string} */ label, /** @type {string[]} */ lines) {
       const isAtEnd = element.scrollHeight - element.scrollTop - element.clientHeight < END_PX;
       let before = element.lastElementChild;
-      for (const text of lines.slice(-LINES_MAX).reverse()) {
-        const line = logLine(pod, label, text, before ? timeOf(before) : "");
+      const [lastTime, styled] = [before ? timeOf(before) : "", stylers.get(pod) ?? logStyler()];
+      stylers.set(pod, styled);
+      const added = lines.slice(-LINES_MAX).map((text) => logLine(pod, label, text, lastTime, styled));
+      for (const line of added.reverse()) {
         line.hidden = isHidden(line.textContent ?? "");
         while (before && before.getAttribute("data-pod") !== pod && timeOf(before) > timeOf(line))
           before = before.previousElementSibling;
@@ -73,7 +79,7 @@ function logText() {
     },
     filter(/** @type {string} */ text) {
       filter = text.toLowerCase();
-      for (const line of element.querySelectorAll("span")) line.hidden = isHidden(line.textContent ?? "");
+      for (const line of element.children) line.toggleAttribute("hidden", isHidden(line.textContent ?? ""));
     },
   };
 }

@@ -21,8 +21,6 @@ import { namespace, objectUrl, remember } from "./urls.js";
 
 /** With more nodes than this, the heat map replaces their cards. */
 const NODE_CARDS_MAX = 12;
-/** @type {State[]} */
-const POD_STATES = ["ok", "busy", "error", "idle"];
 
 /** @param {Ref} ref */
 const keyOf = (ref) => `${ref.resource}/${ref.namespace}/${ref.name}`;
@@ -249,15 +247,17 @@ function lines(graph, edges, focus) {
   });
 }
 
+/** Shows each state as a box has it, and as a pod does. */
 function legend() {
-  const entry = (/** @type {string} */ className, /** @type {string} */ label) =>
-    h("li", {}, h("span", { class: `pod ${className}` }), label);
-  const states = POD_STATES.map((state) => entry(state, STATE_NAMES[state]));
+  const mark = (/** @type {string} */ className) => h("span", { class: className, "aria-hidden": "true" });
   return h(
     "ul",
-    { class: "legend note", "aria-label": "Pod states" },
-    states,
-    entry("ok outdated", "Old revision"),
+    { class: "legend note", "aria-label": "Legend" },
+    Object.entries(STATE_NAMES).map(([state, name]) =>
+      h("li", {}, mark(`state ${state}`), mark(`pod ${state}`), name),
+    ),
+    h("li", {}, mark("pod ok outdated"), "Pod of an old revision"),
+    h("li", {}, mark("failing-path"), "Failing path"),
   );
 }
 

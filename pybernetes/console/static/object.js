@@ -7,14 +7,15 @@ import { logsTab } from "./logs.js";
 import { overviewTab } from "./overview.js";
 import { failure, findingCard, note, showFailureIn } from "./parts.js";
 import { objectOf, objectUrl, url } from "./urls.js";
+import { highlighted } from "./yaml.js";
 
 /** @import { Details, Ref, Relations } from "./protocol.js" */
 /** @typedef {{ element: HTMLElement, update: (details: Details, relations?: Relations) => void }} Tab */
 
 /** @returns {Tab} */
 function yamlTab() {
-  const element = h("pre", { class: "panel" });
-  return { element, update: (details) => render(element, details.yaml) };
+  const element = h("div", { class: "panel" });
+  return { element, update: (details) => render(element, h("pre", {}, highlighted(details.yaml))) };
 }
 
 /** @type {Map<string, { label: string, create: (ref: Ref, signal: AbortSignal) => Tab }>} */

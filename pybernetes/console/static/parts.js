@@ -1,7 +1,8 @@
 // Elements that several views use.
 
 import { find, h, render } from "./dom.js";
-import { age, count, plain } from "./format.js";
+import { logStyler, plain } from "./escapes.js";
+import { age, count } from "./format.js";
 import { objectUrl } from "./urls.js";
 
 /** @import { Child } from "./dom.js" */
@@ -159,7 +160,7 @@ export function findingCard({ severity, reason, summary, chain, count: affected,
         { class: "evidence" },
         evidence.map((line) => h("li", {}, plain(line))),
       ),
-    log.length > 0 && h("pre", {}, plain(log.join("\n"))),
+    log.length > 0 && h("pre", {}, logStyler()(log.join("\n"))),
     next && h("p", { class: "next" }, h("strong", {}, "Next step: "), withCode(next)),
   );
 }

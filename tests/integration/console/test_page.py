@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 from playwright.sync_api import Browser, BrowserContext, Locator, Page, expect
 
 from tests.support.browser import accessibility_violations, checked_tab, chromium, press, signed_in
@@ -178,13 +179,61 @@ def test_the_logs_of_all_replicas_are_shown_without_control_characters(
     pair["spec"] = {"replicas": 2, "template": template}
     cluster.kubectl("create", "-f", "-", stdin=json.dumps(pair))
     page.goto("#/object/replicationcontrollers/default/pair?tab=logs")
-    lines = page.get_by_role("log").locator("span")
+    lines = page.get_by_role("log").locator("> span")
     expect(lines).to_have_text([re.compile(r"pair-\w+ red <U\+202E>text\s*$")] * 2)
     first, second = (each.split()[-3] for each in lines.all_text_contents())
     assert first != second
     page.get_by_label("Pod", exact=True).select_option(first)
     expect(lines).to_have_count(1)
     cluster.kubectl("delete", "replicationcontroller", "pair")
+
+
+def styled(page: Page, selector: str) -> list[list[str]]:
+    expect(page.locator(selector).first).to_be_visible()
+    script = "all => all.map(it => [it.className, it.textContent.trim()])"
+    return list(page.locator(selector).evaluate_all(script))
+
+
+@pytest.mark.needs("axe")
+def test_logs_keep_readable_colours_and_drop_other_escapes(
+    page: Page, cluster: LocalCluster
+) -> None:
+    log = (
+        f"\x1b[1;31m{MARKUP}\x1b[22m two\nlines\x1b[m \x1b[97;42m200\x1b[0m \x1b[90mdebug\x1b[39m\n"
+        "\x1b[38;5;220;1mindexed \x1b[;38;2;0;0;40mrgb \x1b[38:2::0:99:99mcolons \x1b[95mbright"
+        "\x1b[0;8;30m \x1b[2J\x1b(B\x1b]8;;file:///a\x1b\\link\x1b]8;;\x07\x08 end\x1b["
+    )
+    metadata = {"annotations": {"simulated.pybernetes.io/logs": log}}
+    overrides = json.dumps({"metadata": metadata})
+    cluster.kubectl("run", "colours", "--image=any", f"--overrides={overrides}")
+    page.goto("#/object/pods/default/colours?tab=logs")
+    expect(page.get_by_role("log")).to_contain_text(re.compile(r"bright link end\n$"))
+    assert styled(page, ".log span span") == [
+        *(["red bold", MARKUP], ["red", "two"], ["red", "lines"], ["green", "200"]),
+        *(["gray", "debug"], ["yellow bold", "indexed"], ["blue", "rgb"], ["cyan", "colons"]),
+        ["magenta", "bright"],
+    ]
+    for scheme in ("light", "dark"):
+        page.emulate_media(color_scheme=scheme)
+        screenshot(page, f"colours-{scheme}")
+        assert accessibility_violations(page) == []
+    page.get_by_label("Filter lines").fill("200 debug")
+    expect(page.locator(".log span span:visible")).to_have_text(["lines", "200", "debug"])
+    cluster.kubectl("delete", "pod", "colours")
+
+
+def test_yaml_is_highlighted_and_its_text_is_unchanged(page: Page, cluster: LocalCluster) -> None:
+    data = {"a": "b: 1\n\n- c\n", "d": "e: f", "g": MARKUP, "h": "1"}
+    tree = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "text"}, "data": data}
+    cluster.kubectl("create", "-f", "-", stdin=json.dumps(tree | {"immutable": True}))
+    page.goto("#/object/configmaps/default/text?tab=yaml")
+    assert styled(page, "pre span")[3:15] == [
+        *(["blue", "a"], ["green", "|"], ["green", "b: 1"], ["green", "- c"]),
+        *(["blue", "d"], ["green", "'e: f'"], ["blue", "g"], ["green", MARKUP]),
+        *(["blue", "h"], ["green", "'1'"], ["blue", "immutable"], ["magenta", "true"]),
+    ]
+    shown = yaml.safe_load(page.locator("pre").inner_text())
+    assert shown == cluster.kubectl_json("get", "configmap", "text")
 
 
 def test_the_map_follows_a_rollout(page: Page, cluster: LocalCluster) -> None:
@@ -195,6 +244,7 @@ def test_the_map_follows_a_rollout(page: Page, cluster: LocalCluster) -> None:
     cluster.kubectl("patch", "deployment", "api", "-p", json.dumps({"spec": {"template": slow}}))
     expect(page.locator(".lanes .pod.outdated")).to_have_count(3)
     expect(page.locator(".lanes .pod:not(.outdated)")).to_have_count(2)
+    expect(page.get_by_role("list", name="Legend")).to_contain_text("Warning")
     screenshot(page, "rollout")
     cluster.kubectl("delete", "deployment", "api")
     expect(page.get_by_text("No workloads or Services found.")).to_be_visible()
