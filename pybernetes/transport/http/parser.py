@@ -55,6 +55,7 @@ class RequestParser:
         self._url = b""
         self._pairs: list[tuple[bytes, bytes]] = []
         self._head_bytes = 0
+        """Bytes received since the read in which the current request began."""
         self._fed_bytes = 0
         self._body: Body | None = None
         self._overhead_bytes = 0
@@ -84,9 +85,6 @@ class RequestParser:
         self._fed_bytes = len(data)
         if self.in_head:
             self._head_bytes += len(data)
-            if self._head_bytes > self._limits.head_bytes_max:
-                self._fail(_head_too_large())
-                return
         body = self._body
         size_before = body.size if body is not None else 0
         rest = None
@@ -96,6 +94,8 @@ class RequestParser:
             rest = data[pause.args[0] :]
         except httptools.HttpParserError as error:
             self._malformed(error)
+        if self.in_head and self._head_bytes > self._limits.head_bytes_max:
+            self._fail(_head_too_large())
         if rest is not None:  # outside of `except`, where errors would get another context
             if self._is_ignoring_upgrade:
                 self._read_body(rest)
@@ -248,7 +248,7 @@ class RequestParser:
             return
         self.in_head = False
         pairs, limits, parser = self._pairs, self._limits, self._parser
-        if self._head_bytes + self._fed_bytes > limits.head_bytes_max:
+        if self._head_bytes or self._fed_bytes > limits.head_bytes_max:
             size = len(self._url) + sum(len(name) + len(value) + 4 for name, value in pairs)
             if size > limits.head_bytes_max:
                 raise _head_too_large()

@@ -156,6 +156,19 @@ def test_target_size_header_size_and_header_count_are_limited() -> None:
     assert error_status(long + many, target_bytes_max=205, head_bytes_max=230, headers_max=21) == 0
 
 
+@pytest.mark.parametrize(("header", "body", "status"), [(1_000, 0, 431), (900, 5_000, None)])
+def test_the_header_limit_does_not_depend_on_how_a_request_is_split(
+    header: int, body: int, status: int | None
+) -> None:
+    fields = b"Content-Length: %d\r\nX: %b\r\n" % (body, b"x" * header)
+    data = b"POST / HTTP/1.1\r\n" + HOST + fields + b"\r\n" + b"y" * body
+    for split in range(1_100):
+        request_parser = parser(head_bytes_max=1_000)
+        request_parser.feed(data[:split])
+        request_parser.feed(data[split:])
+        assert (request_parser.error and request_parser.error.status) == status, split
+
+
 def test_oversized_headers_are_rejected_before_they_end() -> None:
     request_parser = parser(head_bytes_max=1_000)
     request_parser.feed(b"GET / HTTP/1.1\r\nX: ")
