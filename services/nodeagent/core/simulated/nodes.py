@@ -85,7 +85,7 @@ def requested(group: Group, index: int) -> Json:
         architecture=_MACHINE.architecture,
         pod_cidr="",
         provider_id=f"{_PROVIDER}{name}",
-        labels={LABEL: group.name, **zone, **group.labels},
+        labels={LABEL: group.name, **zone, **group.node_labels},
         taints=taints(group.taints),
         annotations={},
     )

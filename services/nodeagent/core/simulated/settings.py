@@ -33,7 +33,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     capacity: Mapping[str, str | int | float] = {}
     zones: tuple[str, ...] = ("zone-a", "zone-b", "zone-c")
     """The zones to spread the nodes over."""
-    labels: Mapping[str, str] = {}
+    labels: Mapping[str, str | bool | int | None] = {}
     taints: tuple[str, ...] = ()
     """The nodes' taints, in the form `key=value:effect`."""
 
@@ -50,7 +50,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
             raise ValueError(f"min: Invalid value: {self.min}: must be 0 to `max` ({self.max})")
         if self.max is not None and self.name == "node":
             raise ValueError('name: Invalid value: "node": the group of the real nodes has it')
-        for key, value in self.labels.items():
+        for key, value in self.node_labels.items():
             if errors := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"labels: Invalid value: {key}={value}: {'; '.join(errors)}")
         for name, amount in self.capacity.items():
@@ -61,6 +61,14 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         if quantity.value(self.full_capacity["pods"]) > PODS_MAX:
             raise ValueError(f"capacity.pods: must be {PODS_MAX} or less: a node has a /24")
         taints(self.taints, "taints")
+
+    @property
+    def node_labels(self) -> dict[str, str]:
+        """The labels, with values that were not quoted as text."""
+        return {
+            key: value if isinstance(value, str) else "" if value is None else str(value).lower()
+            for key, value in self.labels.items()
+        }
 
     @property
     def full_capacity(self) -> dict[str, str]:
@@ -91,7 +99,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 def settings_of(tree: Any, count: int | None) -> Settings:
     """Parse the file; `count` is the command line's number of nodes. Raises ValueError."""
     try:
-        settings = msgspec.convert(tree or {}, Settings, dec_hook=convert)
+        settings = msgspec.convert(_without_empty_fields(tree or {}), Settings, dec_hook=convert)
     except msgspec.ValidationError as error:
         raise ValueError(format_error(error)) from error
     if settings.silence_s < LEASE_MIN_S or settings.silence.is_range:
@@ -102,6 +110,17 @@ def settings_of(tree: Any, count: int | None) -> Settings:
     if sum(group.max or group.count or 0 for group in groups) > NODES_MAX:
         raise ValueError(f"nodes: the total count must be {NODES_MAX} or less")
     return msgspec.structs.replace(settings, nodes=groups)
+
+
+def _without_empty_fields(tree: Any) -> Any:
+    """Give a field without a value its default. Entries of maps, such as labels, are kept."""
+    if not isinstance(tree, dict):
+        return tree
+    return {
+        key: [*map(_without_empty_fields, value)] if isinstance(value, list) else value
+        for key, value in tree.items()
+        if value is not None
+    }
 
 
 def _with_count(groups: tuple[Group, ...], count: int | None) -> tuple[Group, ...]:

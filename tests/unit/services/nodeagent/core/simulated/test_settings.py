@@ -71,6 +71,17 @@ def test_invalid_field_is_named_in_the_error(tree: Json, message: str) -> None:
     assert str(error.value).startswith(message)
 
 
+def test_empty_fields_have_their_defaults() -> None:
+    tree = yaml.safe_load("nodes:\n- labels:\n  taints:\n  capacity:\npods:\n")
+    assert settings_of(tree, 1) == settings_of({}, 1)
+
+
+def test_label_values_need_no_quotes() -> None:
+    tree = yaml.safe_load("nodes: [{labels: {spot: true, rack: 0, role: , pool: GPU}}]")
+    (group,) = settings_of(tree, 1).nodes
+    assert group.node_labels == {"spot": "true", "rack": "0", "role": "", "pool": "GPU"}
+
+
 def test_documentation_covers_every_field_and_has_a_valid_example() -> None:
     text = DOCUMENT.read_text()
     (example,) = re.findall(r"```yaml\n(.*?)```", text, re.DOTALL)
