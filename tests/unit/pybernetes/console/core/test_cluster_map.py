@@ -9,6 +9,7 @@ from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.api.core_v1 import Event, Pod
 from pybernetes.console.core.cluster_map import CARDS_MAX, PODS_MAX, cluster_map
 from pybernetes.console.core.model import Model
+from pybernetes.diagnosis.core import diagnose
 from pybernetes.diagnosis.core.findings import Finding, Ref
 from pybernetes.diagnosis.core.gateway_objects import GROUP, kind_of
 from pybernetes.machinery.resource import Json, Resource
@@ -23,7 +24,7 @@ from tests.support.console_objects import (
     service,
     workload,
 )
-from tests.support.scenes import tree, typed
+from tests.support.scenes import NOW, condition, tree, typed
 
 HttpRoute = kind_of(Resource(GROUP, "v1", "HTTPRoute", "httproutes", True))
 
@@ -35,6 +36,14 @@ def map_of(model: Model, search: str = "", namespace: str = "") -> Json:
 def fields(cards: list[Json], *names: str) -> list[Any]:
     rows = [tuple(each[name] for name in names) for each in cards]
     return rows if names[1:] else [each[0] for each in rows]
+
+
+def test_a_rollback_marks_the_workload_but_not_what_still_serves() -> None:
+    model = model_of(node("node-1"), ingress("shop", "web"), *application("web"))
+    put(model, workload("Deployment", "web", conditions=[condition("RolledBack", "True")]))
+    shown = cluster_map(model, "", "", diagnose.everything(model.snapshot, NOW))
+    states = [fields(shown[each], "state") for each in ("routes", "services", "workloads")]
+    assert states == [["ok"], ["ok"], ["warning"]]
 
 
 def test_an_ingress_is_linked_through_its_service_to_pods_and_nodes() -> None:
