@@ -1,10 +1,11 @@
-"""Which Ingress annotations the built-in controller supports.
+"""Which Ingress annotations the built-in controller supports, and the forms of their values.
 
 The API server warns about the others on write, and the proxy in events.
 """
 
 import re
 from collections.abc import Iterator, Mapping
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 CLASS: Final = "pybernetes"
@@ -33,7 +34,41 @@ SUPPORTED: Final = frozenset(
         *("session-cookie-max-age", "session-cookie-expires"),
     )
 )
+ALLOW_HTTP: Final = "kubernetes.io/ingress.allow-http"
 
+_URL: Final = r"(https?|\$\{?(pass_access_)?scheme\}?)://(?![/?#])[!-~]+"
+_FORMS: Final = {
+    r"use-regex|(force-)?ssl-redirect|from-to-www-redirect|ssl-passthrough|ingress\.allow-http"
+    r"|enable-cors|cors-allow-credentials|canary|session-cookie-secure|auth-always-set-cookie": (
+        r"(?i)true|t|1|false|f|0",
+        "true or false",
+    ),
+    r".*-(timeout|max-age|expires)": (r"[0-9]{1,9}s?", "a number of seconds"),
+    r"canary-weight(-total)?": (r"[0-9]{1,9}", "a number"),
+    r"proxy-body-size": (r"(?i)[0-9]{1,15}[kmg]?", "a size such as 512k or 8m, or 0 for no limit"),
+    r"backend-protocol": (r"(?i)https?|grpcs?", "one of HTTP, HTTPS, GRPC, GRPCS"),
+    r".*-redirect-code": (r"30[12378]", "one of 301, 302, 303, 307, 308"),
+    r"(permanent|temporal)-redirect|auth-url": (_URL, "an http or https URL in visible ASCII"),
+    r"auth-signin": (rf"/.*|{_URL}|", "a path, or an http or https URL in visible ASCII"),
+    r"rewrite-target": (
+        r'(?=[/$])([!"%-~]|\$[1-9])+',
+        "a path in visible ASCII that starts with '/'; it may use $1 to $9, but no nginx variables",
+    ),
+    r"app-root": (r'/(?!/)[!"$->@-~]+', "a path below '/' in visible ASCII, without '?' or '#'"),
+    r"x-forwarded-prefix": (r"[!-#%-~]*", "a path without '$'"),
+    r"satisfy": (r"all|any", "all or any"),
+    r"auth-type": (r"basic", "basic"),
+    r"auth-secret-type": (r"auth-file|auth-map", "auth-file or auth-map"),
+    r"auth-realm": (r'[^"\\\x00-\x1f\x7f]*', "plain text"),
+    r"auth-method": (r"[A-Z]+", "an HTTP method"),
+    r"auth-signin-redirect-param": (r"[\w.-]+", "a name"),
+    r"affinity": (r"cookie", "cookie"),
+    r"session-cookie-name": (r"[\w.!#%&*+^|~-]+", "a cookie name"),
+    r"canary-by-cookie": (r"[\w.!#%&*+^|~-]*", "a cookie name"),
+    r"session-cookie-(path|domain)": (r"[!-:<-~]+", "visible ASCII without ';'"),
+    r"session-cookie-samesite": (r"(?i)none|lax|strict", "None, Lax or Strict"),
+}
+"""By annotation name, the pattern of its values and a description."""
 _CONTROLLER_PREFIX: Final = (
     r"([^/]+\.)?(ingress\.kubernetes\.io|nginx\.org|nginx\.com|haproxy\.org|konghq\.com"
     r"|haproxy-ingress\.github\.io|projectcontour\.io)/"
@@ -138,6 +173,32 @@ def warnings(annotations: Mapping[str, str]) -> Iterator[str]:
         elif key == NGINX + "server-alias":
             effect = "wildcards and regular expressions in it have no effect"
         yield f'annotation "{key}" is not supported by the built-in Ingress controller: {effect}'
+
+
+def source_ranges(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
+    """Parse one or more addresses and CIDRs, separated by commas. Raises ValueError."""
+    ranges = [each.strip() for each in text.split(",") if each.strip()]
+    return tuple(ip_network(each, strict=False) for each in ranges or [""])
+
+
+def checked(key: str, value: str) -> str:
+    """Return a supported annotation's value, stripped. Raises ValueError if its form is wrong."""
+    name, text = key.partition("/")[2], value.strip()
+    if name.endswith("-source-range") and (text or not name.startswith("deny")):
+        source_ranges(text)
+    for names, (pattern, description) in _FORMS.items():
+        if re.fullmatch(names, name) and not re.fullmatch(pattern, text, re.ASCII):
+            raise ValueError(f"{text!r} must be {description}")
+    return text
+
+
+def value_warnings(annotations: Mapping[str, str]) -> Iterator[str]:
+    """Yield a message for each value of the wrong form. Only the proxy finds other mistakes."""
+    for key in sorted(annotations.keys() & {*SUPPORTED, ALLOW_HTTP}):
+        try:
+            checked(key, annotations[key])
+        except ValueError as error:
+            yield f'annotation "{key}": {error}; an Ingress that uses this value is not served'
 
 
 def class_advice(name: str) -> str:

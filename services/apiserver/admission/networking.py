@@ -21,7 +21,7 @@ _OLD_CLASS: Final = "kubernetes.io/ingress.class"
 class DefaultIngressClass:
     """Sets the default IngressClass on Ingresses without a class.
 
-    Differs: it also warns about features that the built-in Ingress controller does not support.
+    Differs: it also warns about annotations that the built-in Ingress controller cannot follow.
     """
 
     name = "DefaultIngressClass"
@@ -45,7 +45,10 @@ class DefaultIngressClass:
         name = spec.get("ingressClassName") or annotations.get(_OLD_CLASS) or self._default.get()
         controller = self._controllers.get().get(name)
         if controller == ingress_annotations.CONTROLLER:
-            for text in ingress_annotations.warnings(annotations):
+            for text in (
+                *ingress_annotations.warnings(annotations),
+                *ingress_annotations.value_warnings(annotations),
+            ):
                 request_notes.warn(text)
         elif controller is None and spec.get("ingressClassName") == "nginx":
             request_notes.warn(ingress_annotations.class_advice(name))

@@ -8,13 +8,14 @@ from collections.abc import Mapping
 from typing import Final
 
 from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.contracts.ingress_annotations import ALLOW_HTTP
 from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Canary, HeaderChanges, Policy, Redirect, Rule
 from . import authentication, policies, values
 from .authentication import Secrets
 from .destinations import Destinations
-from .references import BackendProtocol, Invalid, checked_host, checked_path, checked_url
+from .references import BackendProtocol, Invalid, checked_host
 from .values import Reader, boolean, seconds
 
 _PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
@@ -23,11 +24,9 @@ _PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
     "GRPC": "h2c",
     "GRPCS": "h2",
 }
-_SIZE_SHIFTS: Final = {"": 0, "k": 10, "m": 20, "g": 30}
+_SIZE_SHIFTS: Final = {"k": 10, "m": 20, "g": 30}
 _GROUP_REFERENCES_MAX: Final = 16
-_ALLOW_HTTP: Final = "kubernetes.io/ingress.allow-http"
 _TRAEFIK: Final = "traefik.ingress.kubernetes.io/router."
-_REDIRECT_CODES: Final = ("301", "302", "303", "307", "308")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,13 +56,13 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
     read = Reader(meta.annotations)
     redirect = None
     for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):
-        status = read(f"{name}-code", _redirect_code, code)
-        if location := read(name, values.url, ""):
+        status = read(f"{name}-code", int, code)
+        if location := read(name, values.template, ""):
             redirect = Redirect(status=status, location=location)
     defaults = Rule(owner=owner)
     entry_points = set(re.findall(r"\w+", read("entrypoints", str.lower, "web,https", _TRAEFIK)))
     serves_http = bool(entry_points & {"web", "http"}) and read("tls", str, "", _TRAEFIK) != "true"
-    prefix = read("x-forwarded-prefix", values.matching(r"[!-#%-~]*", "a path without '$'"), "")
+    prefix = read("x-forwarded-prefix", str, "")
     policy = Policy(
         cors=policies.cors(read),
         access=authentication.parse(read, meta.namespace, destinations, secrets),
@@ -91,10 +90,10 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
         protocol=read("backend-protocol", _protocol, "https" if passes_tls else None),
         rewrite_target=read("rewrite-target", _rewrite_target, ""),
         use_regex=read("use-regex", boolean, False),
-        app_root=read("app-root", _app_root, ""),
+        app_root=read("app-root", str, ""),
         ssl_redirect=read("ssl-redirect", boolean, bool(entry_points & {"websecure", "https"})),
         force_ssl_redirect=read("force-ssl-redirect", boolean, False),
-        allow_http=read(_ALLOW_HTTP, boolean, True, prefix="") and serves_http,
+        allow_http=read(ALLOW_HTTP, boolean, True, prefix="") and serves_http,
         canary=policies.canary(read),
         redirects_www=read("from-to-www-redirect", boolean, False),
         passes_tls=passes_tls,
@@ -102,35 +101,14 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
 
 
 def _size(text: str) -> int:
-    match = re.fullmatch(r"([0-9]{1,15})([kmg]?)", text.lower())
-    if match is None:
-        raise Invalid(f"{text!r} must be a size such as 512k or 8m, or 0 for no limit")
-    return int(match[1]) << _SIZE_SHIFTS[match[2]]
+    return int(text.lower().rstrip("kmg")) << _SIZE_SHIFTS.get(text[-1].lower(), 0)
 
 
 def _protocol(text: str) -> BackendProtocol:
-    if text.upper() not in _PROTOCOLS:
-        raise Invalid(f"{text!r} must be one of {', '.join(_PROTOCOLS)}")
     return _PROTOCOLS[text.upper()]
 
 
-def _redirect_code(text: str) -> int:
-    if text not in _REDIRECT_CODES:
-        raise Invalid(f"{text!r} must be one of {', '.join(_REDIRECT_CODES)}")
-    return int(text)
-
-
 def _rewrite_target(text: str) -> str:
-    if re.search(r"\$(?![1-9])", text):
-        raise Invalid(f"{text!r} may use $1 to $9, but no nginx variables")
     if text.count("$") > _GROUP_REFERENCES_MAX:
         raise Invalid(f"may refer to groups at most {_GROUP_REFERENCES_MAX} times")
-    if not text.startswith(("/", "$")) or "#" in text:
-        raise Invalid(f"{text!r} must be a path that starts with '/'")
-    return checked_url(text)
-
-
-def _app_root(text: str) -> str:
-    if text == "/" or text.startswith("//"):
-        raise Invalid(f"{text!r} must be a path below '/'")
-    return checked_path(text)
+    return text

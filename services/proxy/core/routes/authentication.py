@@ -3,8 +3,9 @@
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
+
+from pybernetes.contracts.ingress_annotations import source_ranges
 
 from ..gateway import passwords, variables
 from ..gateway.messages import HOP_BY_HOP
@@ -47,24 +48,17 @@ def parse(
     read: Reader, namespace: str, destinations: Destinations, secrets: Secrets
 ) -> Access | None:
     """Return the restrictions of an Ingress, if it has any. Raises Invalid."""
-    allowed = read("allowlist-source-range", _ranges, None)
-    allowed = allowed or read("whitelist-source-range", _ranges, None) or ()
-    denied = read("denylist-source-range", lambda x: _ranges(x) if x else None, None) or ()
-    satisfies_any = read("satisfy", values.one_of("all", "any"), "all") == "any"
+    allowed = read("allowlist-source-range", source_ranges, None)
+    allowed = allowed or read("whitelist-source-range", source_ranges, None) or ()
+    denied = read("denylist-source-range", lambda x: source_ranges(x) if x else None, None) or ()
+    satisfies_any = read("satisfy", str, "all") == "any"
     external = _external(read, destinations)
     access = Access(allowed, denied, _basic(read, namespace, secrets), external, satisfies_any)
     return access if allowed or denied or access.basic or external else None
 
 
-def _ranges(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
-    try:
-        return tuple(ip_network(each, strict=False) for each in values.items(text) or [""])
-    except ValueError as error:
-        raise Invalid(str(error)) from error
-
-
 def _basic(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
-    kind, reference = read("auth-type", values.one_of("basic"), ""), read("auth-secret", str, None)
+    kind, reference = read("auth-type", str, ""), read("auth-secret", str, None)
     if not kind and reference is None:
         return None
     if not kind or not reference:
@@ -72,8 +66,8 @@ def _basic(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
     name = reference.removeprefix(f"{namespace}/")
     if not re.fullmatch(r"[a-z0-9.-]{1,253}", name):
         raise values.invalid("auth-secret", f"{reference!r} must name a Secret in this namespace")
-    realm = read("auth-realm", values.matching(r'[^"\\\x00-\x1f\x7f]*', "plain text"), "")
-    layout = read("auth-secret-type", values.one_of("auth-file", "auth-map"), "auth-file")
+    realm = read("auth-realm", str, "")
+    layout = read("auth-secret-type", str, "auth-file")
     data, subject = secrets(namespace, name), f"Secret {namespace}/{name}"
     if data is None:
         raise Invalid(f"{subject} of auth-secret not found", "InvalidSecret")
@@ -102,8 +96,8 @@ def _external(read: Reader, destinations: Destinations) -> ExternalAuth | None:
         if read("auth-signin", str, ""):
             raise values.invalid("auth-signin", "it needs auth-url")
         return None
-    parameter = read("auth-signin-redirect-param", values.matching(r"[\w.-]+", "a name"), "rd")
-    signin = read("auth-signin", _signin, "")
+    parameter = read("auth-signin-redirect-param", str, "rd")
+    signin = read("auth-signin", values.template, "")
     if signin and not re.search(rf"[?&]{re.escape(parameter)}=[^&]", signin):
         separator = "&" if "?" in signin else "?"
         signin += f"{separator}{parameter}=$scheme://$http_host$escaped_request_uri"
@@ -111,7 +105,7 @@ def _external(read: Reader, destinations: Destinations) -> ExternalAuth | None:
     headers = _REQUEST_HEADERS | {"x-auth-request-redirect": redirect}
     return replace(
         auth,
-        method=read("auth-method", values.matching("[A-Z]+", "an HTTP method"), "GET"),
+        method=read("auth-method", str, "GET"),
         signin=signin,
         request_headers=tuple((headers | read("auth-snippet", _snippet, dict[str, str]())).items()),
         response_headers=read("auth-response-headers", _header_names, ()),
@@ -120,7 +114,7 @@ def _external(read: Reader, destinations: Destinations) -> ExternalAuth | None:
 
 
 def _auth_url(text: str, destinations: Destinations) -> ExternalAuth:
-    if (match := _URL.fullmatch(values.url(text))) is None:
+    if (match := _URL.fullmatch(values.template(text))) is None:
         raise Invalid(f"{text!r} must have a host name or IPv4 address, and no user or fragment")
     scheme, host, port, path = match.groups("")
     target: Target | None = None
@@ -137,10 +131,6 @@ def _auth_url(text: str, destinations: Destinations) -> ExternalAuth:
         authority=host + f":{port}" * bool(port),
         path=path if path.startswith(("/", "$")) else f"/{path}",
     )
-
-
-def _signin(text: str) -> str:
-    return values.template(text) if text.startswith("/") else values.url(text)
 
 
 def _header_names(text: str) -> tuple[str, ...]:

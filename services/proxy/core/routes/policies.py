@@ -20,8 +20,6 @@ _CORS_MAX_AGE_S: Final = 1_728_000
 _origin: Final = values.matching(
     r"\*|null|[a-z][a-z0-9+.-]*://(\*|(\*\.)?[\w.-]+)(:[0-9]+)?", "an origin, such as https://a.org"
 )
-_cookie_name: Final = values.matching(r"[\w.!#%&*+^|~-]+", "a cookie name")
-_attribute: Final = values.matching(r"[!-:<-~]+", "visible ASCII without ';'")
 
 
 def checked_origin(text: str) -> str:
@@ -62,30 +60,29 @@ def canary(read: Reader) -> Canary | None:
     """Return a canary without its target. Raises Invalid."""
     if not read("canary", values.boolean, False):
         return None
-    total = max(read("canary-weight-total", values.number, 0), WEIGHT_TOTAL_MIN)
+    total = max(read("canary-weight-total", int, 0), WEIGHT_TOTAL_MIN)
     return Canary(
         target=Target(service=None),
         header=read("canary-by-header", lambda text: text and checked_header_name(text), ""),
         header_value=read("canary-by-header-value", str, ""),
         header_pattern=read("canary-by-header-pattern", checked_regex, ""),
-        cookie=read("canary-by-cookie", lambda text: text and _cookie_name(text), ""),
-        share=read("canary-weight", values.number, 0) / total,
+        cookie=read("canary-by-cookie", str, ""),
+        share=read("canary-weight", int, 0) / total,
     )
 
 
 def affinity(read: Reader, uid: str) -> Affinity | None:
     """Raises Invalid."""
-    if not read("affinity", values.one_of("cookie"), ""):
+    if not read("affinity", str, ""):
         return None
-    same_site = values.matching("(?i)none|lax|strict", "None, Lax or Strict")
     attributes = {
-        "Path": read("session-cookie-path", _attribute, ""),
-        "Domain": read("session-cookie-domain", _attribute, ""),
-        "SameSite": read("session-cookie-samesite", same_site, ""),
+        "Path": read("session-cookie-path", str, ""),
+        "Domain": read("session-cookie-domain", str, ""),
+        "SameSite": read("session-cookie-samesite", str, ""),
         "Max-Age": read("session-cookie-max-age", values.seconds, 0),
     }
     return Affinity(
-        name=read("session-cookie-name", _cookie_name, "INGRESSCOOKIE"),
+        name=read("session-cookie-name", str, "INGRESSCOOKIE"),
         salt=uid,
         attributes=tuple(f"{name}={value}" for name, value in attributes.items() if value),
         expires_s=read("session-cookie-expires", values.seconds, 0),

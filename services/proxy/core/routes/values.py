@@ -4,16 +4,16 @@ import re
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
-from pybernetes.contracts.ingress_annotations import NGINX
+from pybernetes.contracts.ingress_annotations import NGINX, checked
 
 from ..gateway import variables
-from .references import Invalid, checked_url
+from .references import Invalid
 
 V = TypeVar("V")
 
 
 class Reader:
-    """Converts annotations; each error names its annotation."""
+    """Checks the form of annotations and converts them; each error names its annotation."""
 
     def __init__(self, annotations: Mapping[str, str]) -> None:
         self._annotations = annotations
@@ -24,8 +24,8 @@ class Reader:
         """Return an annotation's value. Raises Invalid."""
         text = self._annotations.get(prefix + name)
         try:
-            return default if text is None else convert(text.strip())
-        except Invalid as error:
+            return default if text is None else convert(checked(prefix + name, text))
+        except (Invalid, ValueError) as error:
             raise invalid(name, str(error), prefix) from error
 
 
@@ -35,20 +35,11 @@ def invalid(name: str, cause: str, prefix: str = NGINX) -> Invalid:
 
 
 def boolean(text: str) -> bool:
-    """Accept the spellings that Go does. Raises Invalid."""
-    if text.lower() not in ("true", "t", "1", "false", "f", "0"):
-        raise Invalid(f"{text!r} must be true or false")
     return text.lower() in ("true", "t", "1")
 
 
-def number(text: str) -> int:
-    """Raises Invalid."""
-    return int(matching(r"[0-9]{1,9}", "a number")(text))
-
-
 def seconds(text: str) -> int:
-    """Raises Invalid."""
-    return int(matching(r"[0-9]{1,9}s?", "a number of seconds")(text).removesuffix("s"))
+    return int(text.removesuffix("s"))
 
 
 def items(text: str) -> list[str]:
@@ -67,20 +58,8 @@ def matching(pattern: str, description: str) -> Callable[[str], str]:
     return check
 
 
-def one_of(*choices: str) -> Callable[[str], str]:
-    """Return a conversion that accepts only these values."""
-    return matching("|".join(choices), f"one of {', '.join(choices)}")
-
-
 def template(text: str) -> str:
     """Return a header value that may have nginx variables. Raises Invalid."""
     if unknown := variables.unknown(text):
         raise Invalid(f"the nginx variable {unknown[0]} is not supported")
     return matching(r"[ -~]*", "printable ASCII")(text)
-
-
-def url(text: str) -> str:
-    """Return an absolute URL that may have nginx variables. Raises Invalid."""
-    if not re.match(r"(https?|\$\{?(pass_access_)?scheme\}?)://[^/?#]", text):
-        raise Invalid(f"{text!r} must be an http or https URL")
-    return template(checked_url(text))

@@ -70,6 +70,27 @@ async def test_only_ingresses_of_the_built_in_controller_get_its_warnings() -> N
     assert await warnings("nginx") == await warnings(None) == ""
 
 
+@pytest.mark.parametrize(
+    ("name", "valid", "invalid"),
+    [
+        ("proxy-body-size", " 50M", "50Mi"),
+        ("ssl-redirect", "False", "no"),
+        ("proxy-read-timeout", "60s", "1m"),
+        ("rewrite-target", "/$2", "/$uri"),
+        ("denylist-source-range", "", "10.0.0/8"),
+    ],
+)
+async def test_an_invalid_annotation_value_gets_a_warning(
+    name: str, valid: str, invalid: str
+) -> None:
+    key, notes = f"nginx.ingress.kubernetes.io/{name}", request_notes.begin()
+    for value in (valid, invalid):
+        metadata = {"name": "web", "annotations": {key: value}}
+        await admitted(DefaultIngressClass(Objects()), *INGRESS, metadata=metadata)
+    (warning,) = notes.warnings
+    assert warning.startswith(f'annotation "{key}": {invalid!r} ')
+
+
 async def test_an_update_does_not_give_an_ingress_the_default_class() -> None:
     plugin = DefaultIngressClass(Objects(ingress_class("traefik", 1)))
     assert (await admitted(plugin, *INGRESS, old={"spec": {}}))["spec"] == {}
