@@ -13,7 +13,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .core.components import Endpoint, endpoints_of
 from .settings import worker_count
 from .settings.admission_plugins import enabled_plugins
-from .settings.flow_control import FlowControlOptions
+from .settings.options import FlowControlOptions
 
 PORT = 6443
 TOKEN_LIFETIME_MIN_S = 10

@@ -25,10 +25,10 @@ from .bind.pods import Binder
 from .bind.volumes import VolumeBinder
 from .config import Config
 from .core.cluster import Cluster
-from .evict import Evictor
 from .extenders import Extenders
 from .loop import Scheduler
 from .metrics import SchedulerMetrics
+from .preempt import Evictor
 from .profiles import profiles_of
 from .report.events import Reporter
 from .report.explanations import serve_explanations

@@ -32,14 +32,13 @@ from .core.preemption import PreemptionEvaluator
 from .core.queue import Queued, SchedulingQueue, State
 from .core.schedule import Unschedulable
 from .core.volumes import Plan
-from .evict import Evictor
 from .extenders import ExtenderError, Extenders
 from .follow.attachments import ATTACHMENTS, follow_attachments
 from .follow.devices import DEVICES, follow_devices
 from .follow.nodes import NODES, follow_nodes
 from .follow.owners import OWNERS, follow_owners
 from .follow.volumes import VOLUMES, follow_volumes
-from .preempt import Preemptor
+from .preempt import Evictor, Preemptor
 from .report.attempts import Attempts, Result
 from .report.events import Reporter
 from .report.explanations import Explainer

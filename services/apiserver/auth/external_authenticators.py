@@ -3,7 +3,7 @@
 Source: Kubernetes pkg/kubeapiserver/options/authentication.go.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -16,14 +16,36 @@ from ..core import trees
 from ..core.auth import jwt_settings
 from ..core.auth.jwt_settings import Issuer
 from ..settings.options import AuthenticationOptions
-from ..settings.settings_file import load, raise_if_invalid
-from .authn import TokenAuthenticator
+from ..settings.settings_file import ReloadedSettings, load, raise_if_invalid
+from .authn import Identified, TokenAuthenticator
 from .expressions import compiled
 from .kubeconfig import webhook
 from .openid_tokens import ALGORITHMS, OpenIdTokens
-from .reloaded_tokens import ReloadedTokens
 from .token_cache import TokenCache
 from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook
+
+
+class ReloadedTokens:
+    """Authenticates tokens with the latest valid configuration."""
+
+    def __init__(self, file: Path, read: Callable[[], OpenIdTokens], clock: Clock) -> None:
+        """`read` raises ValueError for an invalid file; at startup that error propagates."""
+        self._all: list[OpenIdTokens] = []
+        """Includes earlier authenticators, which in-flight requests may still use."""
+
+        def read_and_keep() -> OpenIdTokens:
+            self._all.append(read())
+            return self._all[-1]
+
+        self._settings = ReloadedSettings("authentication", file, read_and_keep, clock)
+
+    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+        return await self._settings.newest().identify(token, audiences)
+
+    async def close(self) -> None:
+        """Close the connections to issuers."""
+        for tokens in self._all:
+            await tokens.close()
 
 
 def external_authenticators(

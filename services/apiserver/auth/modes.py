@@ -3,8 +3,9 @@
 Source: Kubernetes pkg/kubeapiserver/options/authorization.go.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AsyncExitStack
+from pathlib import Path
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import durations
@@ -13,14 +14,28 @@ from ..core.auth import authorization_settings
 from ..core.auth.authorization_settings import MODES, REVIEWS, WEBHOOK, Mode, Webhook
 from ..core.auth.grants import ALL, Access, PathGrant, ResourceGrant, Verdict
 from ..core.resource import Requester
-from ..settings.authorization import DEFAULT_MODES, AuthorizationOptions
+from ..settings.options import DEFAULT_MODES, AuthorizationOptions
+from ..settings.settings_file import ReloadedSettings
 from ..storage.cache import Caches
 from .authz import Authorizer, Authorizers, Permissions
 from .nodes import Nodes
 from .rbac import Rbac
-from .reloaded_authorizers import ReloadedAuthorizers
 
 _EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
+
+
+class ReloadedAuthorizers:
+    """Authorizes with the latest valid configuration."""
+
+    def __init__(self, file: Path, read: Callable[[], Authorizers], clock: Clock) -> None:
+        """`read` raises ValueError for an invalid file; at startup that error propagates."""
+        self._settings = ReloadedSettings("authorization", file, read, clock)
+
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
+        return await self._settings.newest().authorize(user, access)
+
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
+        return self._settings.newest().rules_for(user, namespace)
 
 
 class Always:

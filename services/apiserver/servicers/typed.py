@@ -20,15 +20,18 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.typed_services import TypedMethod
 from pybernetes.schema.wire_parts import delimited
 
+from ..writing.ownership import NAME_CHARS_MAX, force_needs_apply
 from . import descriptors
 from .objects import ObjectsServicer
-from .write_options import write_options
 
 _FIELD_1: Final = b"\x0a"
 _FIELD_2: Final = b"\x12"
 DRY_RUN_ALL: Final = "All"
 OPTIONS_BYTES_MAX: Final = 256 * 1024
 """Size limit for requests with lists, such as a command, that are parsed before authorization."""
+_OPTIONS = ("dry-run", "field-manager", "field-validation", "force")
+_BY_LETTERS = {name.replace("-", ""): name for name in _OPTIONS}
+_VALUES = {"dry-run": ("All",), "force": ("true", "false")}
 
 
 def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]:
@@ -258,3 +261,30 @@ def _delete_options(request: Any, context: Context) -> bytes:
         request.options.dryRun.append(DRY_RUN_ALL)
     raw = request.options.SerializeToString()
     return wire.wrap("v1", "DeleteOptions", raw) if raw else b""
+
+
+def write_options(context: Context, *, is_apply: bool = False) -> tuple[pb.WriteOptions, bool]:
+    """Return the options, and whether to force an apply. Raises BadRequest, Invalid."""
+    values: dict[str, str] = {}
+    for key, value in context.invocation_metadata() or ():
+        canonical = _BY_LETTERS.get(key.replace("-", "").replace("_", ""), key)
+        if canonical != key:  # ignoring REST's `dryRun` would turn a dry run into a real write
+            raise BadRequest(f'unknown metadata "{key}": use "{canonical}"')
+        if key in _VALUES and value not in _VALUES[key]:
+            supported = ", ".join(f'"{each}"' for each in _VALUES[key])
+            raise BadRequest(
+                f'{key}: Unsupported value: "{value!s}": supported values: {supported}'
+            )
+        values[key] = str(value)
+    force = values.get("force") == "true"
+    if force and not is_apply:
+        raise force_needs_apply()
+    manager = values.get("field-manager", "")
+    if is_apply and not manager:
+        raise BadRequest('server-side apply requires the metadata "field-manager"')
+    options = pb.WriteOptions(
+        dry_run="dry-run" in values,
+        field_manager=manager or values.get("user-agent", "").partition("/")[0][:NAME_CHARS_MAX],
+        field_validation=values.get("field-validation", ""),
+    )
+    return options, force

@@ -1,10 +1,12 @@
-"""Authentication settings, named as kube-apiserver's flags."""
+"""The groups of flags that `Config` inherits, named as kube-apiserver's."""
 
 from dataclasses import fields
 from pathlib import Path
 
 from pybernetes.component.config import option
 from pybernetes.primitives.dataclass import dataclass
+
+DEFAULT_MODES = ("Node", "RBAC")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,3 +86,88 @@ class AuthenticationOptions:
             or self.has_oidc_flags
             or self.authentication_token_webhook_config_file
         )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuthorizationOptions(AuthenticationOptions):
+    """Authorization flags."""
+
+    authorization_mode: tuple[str, ...] = option(
+        (),
+        "authorizers, in order: AlwaysAllow, AlwaysDeny, Node, RBAC, Webhook; if empty, Node,RBAC",
+    )
+    authorization_config: Path | None = option(
+        None, "AuthorizationConfiguration file; replaces the other --authorization flags"
+    )
+    authorization_webhook_config_file: Path | None = option(
+        None, "kubeconfig file of the authorization webhook"
+    )
+    authorization_webhook_version: str = option(
+        "v1beta1", "SubjectAccessReview version sent to the webhook: v1 or v1beta1"
+    )
+    authorization_webhook_cache_authorized_ttl: str = option(
+        "5m0s", "how long to cache the webhook's allow responses; 0s disables caching"
+    )
+    authorization_webhook_cache_unauthorized_ttl: str = option(
+        "30s", "how long to cache the webhook's deny responses; 0s disables caching"
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EncryptionOptions(AuthorizationOptions):
+    """Flags for encryption at rest."""
+
+    encryption_provider_config: Path | None = option(
+        None, "EncryptionConfiguration file for encryption at rest"
+    )
+    encryption_provider_config_automatic_reload: bool = option(
+        False, "reload the EncryptionConfiguration file when it changes"
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuditOptions(EncryptionOptions):
+    """Audit logging flags."""
+
+    audit_policy_file: Path | None = option(
+        None, "audit Policy file (audit.k8s.io/v1); if unset, nothing is audited"
+    )
+    audit_log_path: str = option("", "audit log file (JSON lines); - means stdout")
+    audit_log_maxsize: int = option(
+        100, "size in megabytes at which the audit log is rotated; 0 means never", minimum=0
+    )
+    audit_log_maxage: int = option(
+        366, "days to keep rotated audit logs; 0 means no limit", minimum=0
+    )
+    audit_log_maxbackup: int = option(
+        100, "number of rotated audit logs to keep; 0 means all", minimum=0
+    )
+    audit_log_compress: bool = option(False, "compress rotated audit logs with gzip")
+    audit_webhook_config_file: Path | None = option(None, "kubeconfig file of the audit webhook")
+    audit_webhook_batch_buffer_size: int = option(10_000, "maximum number of buffered audit events")
+    audit_webhook_batch_max_size: int = option(400, "maximum number of audit events in a batch")
+    audit_webhook_batch_max_wait: str = option(
+        "30s", "maximum delay before a partial batch is sent"
+    )
+    audit_webhook_initial_backoff: str = option(
+        "10s", "delay before the first retry of a failed batch"
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FlowControlOptions(AuditOptions):
+    """API Priority and Fairness flags."""
+
+    enable_priority_and_fairness: bool = option(
+        True,
+        "queue excess requests with API Priority and Fairness; if false, requests over the"
+        " in-flight limits are rejected",
+    )
+    max_requests_inflight: int = option(
+        400,
+        "maximum concurrent read requests; Priority and Fairness uses the sum of both limits",
+        minimum=0,
+    )
+    max_mutating_requests_inflight: int = option(
+        200, "maximum concurrent mutating requests", minimum=0
+    )

@@ -1,29 +1,85 @@
 """All controllers, by their Kubernetes names without the suffix `-controller`."""
 
-from .autoscaling.catalogue import LOOPS as AUTOSCALING
-from .batch.catalogue import LOOPS as BATCH
-from .certificates.catalogue import LOOPS as CERTIFICATES
-from .devices.catalogue import LOOPS as DEVICES
+from .autoscaling import horizontal, vertical
+from .batch.cronjobs import cronjobs
+from .batch.expired_jobs import expired_jobs
+from .batch.jobs import jobs
+from .certificates.accounts import token_secrets
+from .certificates.bootstrap import bootstrap_signer, token_cleaner
+from .certificates.publisher import root_ca_publisher
+from .certificates.requests import csr_approver, csr_cleaner, csr_signer
+from .certificates.unused import unused_token_cleaner
+from .devices.eviction import device_taint_evictions
+from .devices.resource_claims import resource_claims
 from .garbage import GarbageCollector
-from .namespaces.catalogue import LOOPS as NAMESPACES
-from .networking.catalogue import LOOPS as NETWORKING
-from .nodes.catalogue import LOOPS as NODES
+from .namespaces.accounts import service_accounts
+from .namespaces.deletion import namespace_deletions
+from .networking.cidrs import service_cidrs
+from .networking.endpoints import endpoint_objects, endpoint_slices
+from .networking.load_balancers import load_balancers
+from .networking.mirrors import endpoint_mirrors
+from .nodes.lifecycle import node_lifecycle_controller
+from .nodes.pod_garbage import pod_garbage
+from .nodes.taint_eviction import taint_evictions
+from .nodes.ttl import node_ttls
 from .parts import ControllerFactories
-from .policy.catalogue import LOOPS as POLICY
-from .storage.catalogue import LOOPS as STORAGE
-from .workloads.catalogue import LOOPS as WORKLOADS
+from .policy.disruption import disruption_budgets
+from .policy.quotas import resource_quotas
+from .policy.roles import aggregated_roles
+from .storage.attachment import attacher
+from .storage.binder import binder
+from .storage.ephemeral import ephemeral_volumes
+from .storage.expansion import expander
+from .storage.protection import attributes_protection, claim_protection, volume_protection
+from .storage.snapshot_trigger import SnapshotTrigger
+from .workloads.daemonsets import daemonsets
+from .workloads.deployments import deployments
+from .workloads.replicasets import replicasets, replicationcontrollers
+from .workloads.statefulsets import statefulsets
 
 LOOPS: ControllerFactories = {
-    **WORKLOADS,
-    **BATCH,
-    **NETWORKING,
-    **NAMESPACES,
-    **NODES,
-    **STORAGE,
-    **DEVICES,
-    **AUTOSCALING,
-    **POLICY,
-    **CERTIFICATES,
+    "replicaset": replicasets,
+    "deployment": deployments,
+    "statefulset": statefulsets,
+    "replicationcontroller": replicationcontrollers,
+    "daemonset": daemonsets,
+    "job": jobs,
+    "cronjob": cronjobs,
+    "ttl-after-finished": expired_jobs,
+    "endpointslice": endpoint_slices,
+    "endpoints": endpoint_objects,
+    "endpointslice-mirroring": endpoint_mirrors,
+    "service-cidr": service_cidrs,
+    "service-lb": load_balancers,
+    "namespace": namespace_deletions,
+    "serviceaccount": service_accounts,
+    "node-lifecycle": node_lifecycle_controller,
+    "taint-eviction": taint_evictions,
+    "pod-garbage-collector": pod_garbage,
+    "ttl": node_ttls,
+    "persistentvolume-binder": binder,
+    "persistentvolume-attach-detach": attacher,
+    "persistentvolume-expander": expander,
+    "persistentvolumeclaim-protection": claim_protection,
+    "persistentvolume-protection": volume_protection,
+    "volumeattributesclass-protection": attributes_protection,
+    "ephemeral-volume": ephemeral_volumes,
+    "local-snapshot": lambda context, _: SnapshotTrigger(context),
+    "resourceclaim": resource_claims,
+    "device-taint-eviction": device_taint_evictions,
+    horizontal.NAME: horizontal.horizontal_pod_autoscalers,
+    vertical.NAME: vertical.vertical_pod_autoscalers,
+    "disruption": disruption_budgets,
+    "resourcequota": resource_quotas,
+    "clusterrole-aggregation": aggregated_roles,
+    "root-ca-certificate-publisher": root_ca_publisher,
+    "serviceaccount-token": token_secrets,
+    "legacy-serviceaccount-token-cleaner": unused_token_cleaner,
+    "certificatesigningrequest-approving": csr_approver,
+    "certificatesigningrequest-signing": csr_signer,
+    "certificatesigningrequest-cleaner": csr_cleaner,
+    "token-cleaner": token_cleaner,
+    "bootstrap-signer": bootstrap_signer,
     "garbage-collector": lambda context, _: GarbageCollector(context),
 }
 

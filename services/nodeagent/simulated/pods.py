@@ -5,9 +5,10 @@ transition is fetched again when that is due.
 """
 
 import asyncio
+import heapq
 import random
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import ClassVar, Final
@@ -16,6 +17,7 @@ from msgspec import Struct
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.component import timers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
@@ -28,7 +30,6 @@ from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of
 from ..core.simulated.lifecycle import PodIps, PodState, advance, is_steady, is_terminal
 from ..core.simulated.usage import NO_USAGE, PodUsage, usage_of
-from .delaying_queue import DelayingQueue
 from .feed import Feed
 from .nodes import Nodes
 from .workers import work
@@ -37,7 +38,37 @@ WORKERS: Final = 64
 """The number of concurrent writes."""
 PENDING_MAX: Final = 2_000
 
+
 log = get_logger("pods")
+
+
+class DelayingQueue:
+    """Calls `due` with each key when its delay expires, once per `add`."""
+
+    def __init__(self, due: Callable[[str], None]) -> None:
+        self._due = due
+        self._heap: list[tuple[float, str]] = []
+        self._head_changed = asyncio.Event()
+
+    def add(self, key: str, delay_s: float) -> None:
+        """Schedule `key` after `delay_s` seconds."""
+        at_s = timers.source().time() + delay_s
+        if not self._heap or at_s < self._heap[0][0]:
+            self._head_changed.set()
+        heapq.heappush(self._heap, (at_s, key))
+
+    async def run(self) -> None:
+        """Deliver due keys until cancelled."""
+        source = timers.source()
+        while True:
+            self._head_changed.clear()
+            while self._heap and self._heap[0][0] <= source.time():
+                self._due(heapq.heappop(self._heap)[1])
+            try:
+                async with timers.timeout(self._heap[0][0] - source.time() if self._heap else None):
+                    await self._head_changed.wait()
+            except TimeoutError:
+                continue
 
 
 class _Meta(Struct, frozen=True, rename="camel", gc=False):

@@ -21,8 +21,8 @@ from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
 from ..config import Config
 from ..core.answers import decide
 from ..core.zone import Zone
-from ..on_demand import first_object
 from ..relay.sockets import Network, Place
+from ..tasks import first_object
 from .datagram_batch import DatagramBatch
 from .forwarder import RESOLVER_TIMEOUT_S, Forwarder, Resolvers, Send
 

@@ -14,9 +14,9 @@ from pybernetes.contracts import policy_table
 
 from ..config import Config, has_host_bridge
 from ..firewall.nftables import Nftables
-from ..on_demand import first_object
 from ..relay.listeners import Listeners
 from ..relay.sockets import Network
+from ..tasks import first_object
 
 if TYPE_CHECKING:
     from .enforcer import Enforcer

@@ -13,8 +13,8 @@ from pybernetes.transport.tasks import TaskGroup
 
 from ..config import serves_ingress
 from ..core.table import Front, Route
-from ..on_demand import first_object
 from ..relay.listeners import Report
+from ..tasks import first_object
 from .wiring import CrdMetadata, IngressMetadata, Proxy
 
 if TYPE_CHECKING:

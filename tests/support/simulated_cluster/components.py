@@ -27,9 +27,9 @@ from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.plugins import profile_of
 from pybernetes.services.scheduler.core.settings import ProfileSettings
-from pybernetes.services.scheduler.evict import Evictor
 from pybernetes.services.scheduler.extenders import Extenders
 from pybernetes.services.scheduler.loop import Scheduler
+from pybernetes.services.scheduler.preempt import Evictor
 from pybernetes.services.scheduler.report.events import Reporter
 
 from .api import Api, LoopClock

@@ -6,7 +6,9 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/{webhook,proxy}.
 import asyncio
 import base64
 import math
+import os
 import random
+import socket
 import ssl
 from collections.abc import Callable
 from dataclasses import replace
@@ -29,7 +31,6 @@ from ..agents import Nodes
 from ..resolving import Upstream, port_named, ready_endpoints
 from . import responses
 from .connections import Call, ConnectionKey, Connections, WebhookResponse
-from .failures import reason
 from .identity import Identity
 
 SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
@@ -41,6 +42,11 @@ _CONTEXT_BYTES_PER_CHAR = 4
 """What OpenSSL needs for a TLS context, and for each character of its CA bundle."""
 JSON_TYPE = "application/json"
 AGENT = "kube-apiserver-admission"
+_PREFIX = "error trying to reach service: "
+_REFUSED = ("Connect call failed", "Connection refused", "has no address")
+_EXPIRED = (9, 10)
+"""OpenSSL verify codes: the certificate is not yet valid, or has expired."""
+_HOSTNAME_MISMATCH = (62, 64)
 
 
 class Calls:
@@ -177,3 +183,37 @@ def _context(identity: Identity, bundle: str) -> ssl.SSLContext:
 @memoized
 def _service_selector(name: str) -> labels.Selector:
     return labels.parse(f"{SERVICE_NAME_LABEL}={name}")
+
+
+def reason(error: Exception, address: str) -> str:
+    """Return Go's message for a failed connection to `host:port`."""
+    match error:
+        case ssl.SSLCertVerificationError():
+            return f"tls: failed to verify certificate: x509: {_verify_message(error)}"
+        case ssl.SSLError():
+            if "WRONG_VERSION_NUMBER" in str(error):
+                return "http: server gave HTTP response to HTTPS client"
+            return f"remote error: tls: {error.reason or error}"
+        case TimeoutError():
+            return "context deadline exceeded"
+        case socket.gaierror():
+            return f"dial tcp: lookup {address.rpartition(':')[0]}: no such host"
+        case ConnectionRefusedError():
+            return f"dial tcp {address}: connect: connection refused"
+        case OSError() if error.errno:
+            return f"dial tcp {address}: connect: {os.strerror(error.errno).lower()}"
+        case ApiError() | Disconnected():
+            text = str(error).removeprefix(_PREFIX)
+            if any(each in text for each in _REFUSED):
+                return f"dial tcp {address}: connect: connection refused"
+            return text or "EOF"
+    return str(error)
+
+
+def _verify_message(error: ssl.SSLCertVerificationError) -> str:
+    if error.verify_code in _EXPIRED:
+        return "certificate has expired or is not yet valid"
+    if error.verify_code in _HOSTNAME_MISMATCH:
+        _, _, names = error.verify_message.partition("not valid for ")
+        return f"certificate is not valid for {names.strip(chr(39) + '.')}"
+    return "certificate signed by unknown authority"

@@ -4,7 +4,8 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,aut
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol
+from contextvars import ContextVar
+from typing import Any, Final, Protocol
 
 import orjson
 
@@ -22,11 +23,11 @@ from ...core.request_notes import RequestNotes
 from ...wire import protobuf
 from ...wire.messages import Answer, Request, Response, Upgrade
 from ...wire.negotiate import body_type
-from .current import CURRENT
 
 AUTHORIZATION = "authorization.k8s.io"
 _EMPTY_USER = User("", ())
 _WRITE_METHODS = ("POST", "PUT", "PATCH", "DELETE")
+CURRENT: Final[ContextVar[Event | None]] = ContextVar("audit event", default=None)
 
 
 class Backend(Protocol):

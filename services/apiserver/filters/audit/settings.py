@@ -10,7 +10,7 @@ from pybernetes.machinery import durations
 from ...auth.kubeconfig import webhook
 from ...core.audit import policy
 from ...core.audit.policy import Policy
-from ...settings.audit import AuditOptions
+from ...settings.options import AuditOptions
 from ...settings.settings_file import load, raise_if_invalid
 from .auditor import Auditor, Backend
 from .log_file import MEGABYTE, LogFile

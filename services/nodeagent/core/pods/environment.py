@@ -1,13 +1,13 @@
 """A container's environment: variables, references, $(EXPANSION). Pure.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (makeEnvironmentVariables), kubelet_resources.go,
-third_party/forked/golang/expansion.
+pkg/kubelet/envvars, third_party/forked/golang/expansion.
 """
 
 import base64
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 
 from pybernetes.api.core_v1 import (
@@ -26,7 +26,6 @@ from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
 
 from .env_files import value_of
-from .service_links import service_variables
 
 REFERENCE = re.compile(r"\$(\$|\(([^()]*)\))")
 SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.+)'\]$")
@@ -293,3 +292,32 @@ def _key(data: Mapping[str, str], key: str, optional: bool, where: str) -> str |
 
 def _escape(value: str) -> str:
     return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+
+
+def service_variables(services: Iterable[Service], namespace: str) -> dict[str, str]:
+    """Return the variables for the namespace's Services and the `kubernetes` Service."""
+    variables: dict[str, str] = {}
+    for service in services:
+        meta, ip = service.metadata, service.spec.cluster_ip
+        master = meta.namespace == "default" and meta.name == "kubernetes"
+        if ip in ("", "None") or not (meta.namespace == namespace or master):
+            continue
+        prefix = meta.name.upper().replace("-", "_")
+        ports = service.spec.ports
+        if not ports:
+            continue
+        variables[f"{prefix}_SERVICE_HOST"] = ip
+        variables[f"{prefix}_SERVICE_PORT"] = str(ports[0].port)
+        first = ports[0].protocol.lower() or "tcp"
+        variables[f"{prefix}_PORT"] = f"{first}://{ip}:{ports[0].port}"
+        for port in ports:
+            protocol = port.protocol or "TCP"
+            if port.name:
+                port_name = port.name.upper().replace("-", "_")
+                variables[f"{prefix}_SERVICE_PORT_{port_name}"] = str(port.port)
+            base = f"{prefix}_PORT_{port.port}_{protocol}"
+            variables[base] = f"{protocol.lower()}://{ip}:{port.port}"
+            variables[f"{base}_PROTO"] = protocol.lower()
+            variables[f"{base}_PORT"] = str(port.port)
+            variables[f"{base}_ADDR"] = ip
+    return variables

@@ -3,7 +3,7 @@
 - `volumes/UID/..csi/NAME.json`: a pod volume's driver and handle; written before the first call
 - `csi/DRIVER/HASH/globalmount`: the staging path that all pods of a volume share
 
-Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_attacher.go).
+Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_attacher.go, csi_client.go).
 """
 
 import asyncio
@@ -11,7 +11,7 @@ import base64
 import errno
 import hashlib
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -38,12 +38,22 @@ from ...runtime.protocol import Rejected
 from ...uninterrupted import in_thread
 from .. import files, ownership
 from ..tokens import request
-from .capability import Feature, capability
 from .driver import Driver
 from .registry import Registry
 
 RECORDS_DIR = "..csi"
 """The directory of CSI volume records; its name is not a valid volume name."""
+Feature = pb.NodeServiceCapability.RPC
+Mode = pb.VolumeCapability.AccessMode
+_MODES = {
+    "ReadOnlyMany": Mode.MULTI_NODE_READER_ONLY,
+    "ReadWriteMany": Mode.MULTI_NODE_MULTI_WRITER,
+}
+_PRECISE = {
+    "ReadWriteOnce": Mode.SINGLE_NODE_MULTI_WRITER,
+    "ReadWriteOncePod": Mode.SINGLE_NODE_SINGLE_WRITER,
+}
+"""The access mode mapping for drivers with the SINGLE_NODE_MULTI_WRITER capability."""
 
 
 class _VolumeRecord(msgspec.Struct, array_like=True, frozen=True):
@@ -285,3 +295,18 @@ def _write_record(target: Path, record: _VolumeRecord) -> None:
 def _records(root: Path) -> Iterator[tuple[Path, _VolumeRecord]]:
     for path in sorted((root / RECORDS_DIR).glob("*.json")):
         yield path, msgspec.json.decode(path.read_bytes(), type=_VolumeRecord)
+
+
+def capability(volume: Csi, features: Collection[int], group: int | None) -> pb.VolumeCapability:
+    """Build the capability; it includes the fsGroup if the driver can apply it."""
+    modes = _MODES | (_PRECISE if Feature.SINGLE_NODE_MULTI_WRITER in features else {})
+    mode = Mode(mode=modes.get(volume.access_mode or "ReadWriteOnce", Mode.SINGLE_NODE_WRITER))
+    if volume.is_device:
+        return pb.VolumeCapability(block=pb.VolumeCapability.BlockVolume(), access_mode=mode)
+    applies_group = group is not None and Feature.VOLUME_MOUNT_GROUP in features
+    mount = pb.VolumeCapability.MountVolume(
+        fs_type=volume.type,
+        mount_flags=volume.options,
+        volume_mount_group=str(group) if applies_group else "",
+    )
+    return pb.VolumeCapability(mount=mount, access_mode=mode)

@@ -29,9 +29,9 @@ from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins import profile_of
 from pybernetes.services.scheduler.core.plugins.out_of_tree import OutOfTreePlugin
 from pybernetes.services.scheduler.core.settings import settings_of
-from pybernetes.services.scheduler.evict import Evictor
 from pybernetes.services.scheduler.extenders import Extenders
 from pybernetes.services.scheduler.loop import Scheduler
+from pybernetes.services.scheduler.preempt import Evictor
 from pybernetes.services.scheduler.report.events import Reporter
 from tests.support.builders import node_tree, pod_tree
 from tests.support.objects import FakeObjects
