@@ -32,7 +32,6 @@ UNDONE: Final = "RollbackUndone"
 """The reasons of `RolledBack` being false although a release has failed."""
 OVER_QUOTA: Final = "QuotaExceeded"
 """The cause in the Status of a write that a ResourceQuota has no room for."""
-CHANGE_CAUSE: Final = "kubernetes.io/change-cause"
 FINGERPRINT_CHARACTERS: Final = 12
 BACKOFF_INITIAL: Final = timedelta(minutes=1)
 BACKOFF_MAX: Final = timedelta(hours=1)

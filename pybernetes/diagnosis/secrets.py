@@ -5,7 +5,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Secret
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 from pybernetes.services.proxy.core.routes.references import TlsSecret
 
 from .core.snapshot import SecretContent, Snapshot
@@ -13,7 +13,6 @@ from .evidence import Gap
 
 SECRETS_MAX: Final = 200
 """Each Secret costs a request."""
-_TLS_TYPE: Final = "kubernetes.io/tls"
 
 
 async def read_secrets(
@@ -42,7 +41,8 @@ async def read_secrets(
 def _certificate(secret: Secret) -> TlsSecret | str:
     from pybernetes.services.proxy.routes.certificates import parse_secret
 
-    if secret.type != _TLS_TYPE:
+    if secret.type != well_known.TLS_SECRET:
         meta = secret.metadata
-        return f"Secret {meta.namespace}/{meta.name} has type {secret.type}, not {_TLS_TYPE}"
+        name = f"{meta.namespace}/{meta.name}"
+        return f"Secret {name} has type {secret.type}, not {well_known.TLS_SECRET}"
     return parse_secret(secret)

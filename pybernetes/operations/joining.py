@@ -23,7 +23,7 @@ from pybernetes.cluster.plan import HEARTBEAT_S
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.contracts.signers import PROXY_RENEWAL, PROXY_USER
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import timestamps, well_known
 from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.machinery.resource import Json
 
@@ -31,7 +31,6 @@ TOKEN_TTL: Final = timedelta(days=1)
 TOKEN_ID_CHARACTERS: Final = 6
 TOKEN_SECRET_CHARACTERS: Final = 16
 ALPHABET: Final = string.ascii_lowercase + string.digits
-TOKEN_TYPE: Final = "bootstrap.kubernetes.io/token"
 NAMESPACE: Final = "kube-system"
 POD_CIDR: Final = "pybernetes.io-pod-cidr"
 """The key in a token's Secret with the pod CIDR that is reserved for the joining node."""
@@ -77,7 +76,7 @@ async def create_bootstrap_kubeconfig(spec: ClusterSpec) -> str:
             POD_CIDR: pod_cidr,
         }
         metadata = {"name": f"bootstrap-token-{token_id}"}
-        tree = {"metadata": metadata, "type": TOKEN_TYPE, "stringData": data}
+        tree = {"metadata": metadata, "type": well_known.BOOTSTRAP_TOKEN_SECRET, "stringData": data}
         await client.create(Secret, tree, NAMESPACE)
         await authorize_proxy(client, token_id, can_renew=True)
     certificates.require_cas(spec, is_running=True)

@@ -6,20 +6,20 @@ plugin/pkg/admission/noderestriction.
 
 from typing import Final
 
-REGION: Final = "topology.kubernetes.io/region"
-ZONE: Final = "topology.kubernetes.io/zone"
+from pybernetes.machinery import well_known
+
 OWN: Final = (
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "beta.kubernetes.io/os",
-    "failure-domain.beta.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "kubernetes.io/arch",
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "node.kubernetes.io/instance-type",
-    REGION,
-    ZONE,
+    well_known.BETA_ARCH,
+    well_known.BETA_INSTANCE_TYPE,
+    well_known.BETA_OS,
+    well_known.BETA_REGION,
+    well_known.BETA_ZONE,
+    well_known.ARCH,
+    well_known.HOSTNAME,
+    well_known.OS,
+    well_known.INSTANCE_TYPE,
+    well_known.REGION,
+    well_known.ZONE,
 )
 OWN_DOMAINS: Final = ("kubelet.kubernetes.io", "node.kubernetes.io")
 SIMULATED: Final = "pybernetes.io/simulated"

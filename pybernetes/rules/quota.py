@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import Any
 
-from pybernetes.machinery import quantity, timestamps
+from pybernetes.machinery import quantity, timestamps, well_known
 from pybernetes.machinery.resource import Json
 
 Amounts = dict[str, str]
@@ -32,7 +32,6 @@ _POD_KEYS = frozenset({"pods", *_COMPUTE}) | {
 _SERVICE_KEYS = frozenset({"services", "services.nodeports", "services.loadbalancers"})
 _PVC_KEYS = frozenset({"persistentvolumeclaims", "requests.storage"})
 _BY_CLASS = ".storageclass.storage.k8s.io/"
-_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
 """Prefix of the implicit extended resource that every DeviceClass has."""
@@ -226,7 +225,7 @@ def _service_usage(spec: Json) -> Amounts:
 def _pvc_usage(claim: Json) -> Amounts:
     spec = claim["spec"]
     annotations = claim["metadata"].get("annotations") or {}
-    class_name = annotations.get(_CLASS_ANNOTATION, spec.get("storageClassName") or "")
+    class_name = annotations.get(well_known.BETA_STORAGE_CLASS, spec.get("storageClassName") or "")
     used = {"persistentvolumeclaims": "1"}
     if requested := ((spec.get("resources") or {}).get("requests") or {}).get("storage"):
         allocated = ((claim.get("status") or {}).get("allocatedResources") or {}).get(

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 from zlib import crc32
 
 from pybernetes.contracts import local_volumes
-from pybernetes.machinery import labels, quantity
+from pybernetes.machinery import labels, quantity, well_known
 
 BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
 """Annotation of PVs and PVCs: the controller chose the binding, not a user."""
@@ -20,14 +20,12 @@ BIND_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 """PVC annotation: the node that the scheduler selected for the first consuming pod."""
-NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 WAIT_FOR_FIRST_CONSUMER: Final = "WaitForFirstConsumer"
 """The volumeBindingMode that defers binding until the scheduler picks a node."""
 
-_OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
 _DEFAULT_CLASS = (
-    "storageclass.kubernetes.io/is-default-class",
-    "storageclass.beta.kubernetes.io/is-default-class",
+    well_known.DEFAULT_STORAGE_CLASS,
+    well_known.BETA_DEFAULT_STORAGE_CLASS,
 )
 
 V = TypeVar("V")
@@ -35,7 +33,9 @@ V = TypeVar("V")
 
 def class_of(obj: Any) -> str:
     """Return the StorageClass name of a PVC or PV; empty if it has none."""
-    class_name: str | None = obj.metadata.annotations.get(_OLD_CLASS, obj.spec.storage_class_name)
+    class_name: str | None = obj.metadata.annotations.get(
+        well_known.BETA_STORAGE_CLASS, obj.spec.storage_class_name
+    )
     return class_name or ""
 
 
@@ -48,7 +48,10 @@ def claim_name(pod: Any, volume: Any) -> str:
 
 def has_explicit_class(claim: Any) -> bool:
     """Whether a PVC sets its StorageClass explicitly, even to the empty string."""
-    return _OLD_CLASS in claim.metadata.annotations or claim.spec.storage_class_name is not None
+    return (
+        well_known.BETA_STORAGE_CLASS in claim.metadata.annotations
+        or claim.spec.storage_class_name is not None
+    )
 
 
 def is_default(annotations: Mapping[str, str]) -> bool:

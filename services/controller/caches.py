@@ -26,6 +26,7 @@ from pybernetes.api.meta_v1 import LabelSelector, ObjectMeta
 from pybernetes.api.networking_v1 import IPAddress, ServiceCIDR
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import Kind, T
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Resource
 
 from .core import pods
@@ -194,4 +195,4 @@ def _slice_keys(endpoint_slice: EndpointSlice) -> Iterable[str]:
     meta: ObjectMeta = endpoint_slice.metadata
     if meta.labels.get(endpointslice.MANAGED_BY) != endpointslice.MANAGER:
         return ()
-    return (f"{meta.namespace}/{meta.labels.get(endpointslice.SERVICE_NAME, '')}",)
+    return (f"{meta.namespace}/{meta.labels.get(well_known.SERVICE_NAME, '')}",)

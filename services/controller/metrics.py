@@ -13,7 +13,7 @@ from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.metrics import labelled
 from pybernetes.component.workqueue_metrics import queue_metrics
-from pybernetes.rules.node_labels import REGION, ZONE
+from pybernetes.machinery import well_known
 
 from .shell import controllers_of
 
@@ -67,7 +67,9 @@ class ControllerMetrics:
 
 def _zone(node: Node) -> str:
     """Return a node's zone key in Kubernetes' format; "" without topology labels."""
-    region, zone = (node.metadata.labels.get(label, "") for label in (REGION, ZONE))
+    region, zone = (
+        node.metadata.labels.get(label, "") for label in (well_known.REGION, well_known.ZONE)
+    )
     return f"{region}:\0:{zone}" if region or zone else ""
 
 

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
+from pybernetes.machinery import well_known
 from pybernetes.rules import device_claims
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.devices import claims, pod_claims
@@ -58,8 +59,8 @@ def place(world: World, pod: Pod) -> int:
             return 0
         if device_claims.is_reserved(claim, pod):
             continue
-        if claims.FINALIZER not in claim.metadata.finalizers:
-            change: dict[str, Any] = {"metadata": {"finalizers": [claims.FINALIZER]}}
+        if well_known.DRA_FINALIZER not in claim.metadata.finalizers:
+            change: dict[str, Any] = {"metadata": {"finalizers": [well_known.DRA_FINALIZER]}}
         else:
             consumer = {"resource": "pods", "name": pod.metadata.name, "uid": pod.metadata.uid}
             tree = world.objects[ResourceClaim.resource.plural, claim.metadata.name]

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass, VolumeAttachment
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.storage import (
@@ -21,7 +22,7 @@ from pybernetes.services.controller.core.storage import (
 )
 from tests.support.controller_world import Faults, Loop, View, World
 
-FINALIZERS = {"finalizers": [protection.PV_FINALIZER]}
+FINALIZERS = {"finalizers": [well_known.PV_FINALIZER]}
 
 
 def expand(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
@@ -71,12 +72,12 @@ def world_of(*, reclaim: str = "Delete") -> World:
         return reclaiming.reconcile(reclaiming.Observed(volume, claim))
 
     def protect_claim(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
-        observed = protection.Observed(claim, protection.PVC_FINALIZER, is_used=False)
+        observed = protection.Observed(claim, well_known.PVC_FINALIZER, is_used=False)
         return protection.reconcile(observed)
 
     def protect_volume(view: View, volume: PersistentVolume) -> Iterator[Action]:
         is_bound = volume.status.phase == "Bound"
-        observed = protection.Observed(volume, protection.PV_FINALIZER, is_bound)
+        observed = protection.Observed(volume, well_known.PV_FINALIZER, is_bound)
         return protection.reconcile(observed)
 
     world = World(

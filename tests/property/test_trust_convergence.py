@@ -17,7 +17,7 @@ from pybernetes.api.core_v1 import ConfigMap, Secret, ServiceAccount
 from pybernetes.api.rbac_v1 import ClusterRole
 from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.component.clock import FakeClock
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import timestamps, well_known
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.certificates import (
     account_tokens,
@@ -53,12 +53,14 @@ def clean(view: View, csr: CertificateSigningRequest) -> Iterator[Action]:
 
 
 def sign_cluster_info(view: View, info: ConfigMap) -> Iterator[Action]:
-    tokens = tuple(each for each in view.all(Secret) if each.type == bootstrap.TYPE)
+    tokens = tuple(
+        each for each in view.all(Secret) if each.type == well_known.BOOTSTRAP_TOKEN_SECRET
+    )
     return bootstrap.sign(bootstrap.Signatures(info, tokens, view.now))
 
 
 def reconcile_token(view: View, token_secret: Secret) -> Iterator[Action]:
-    if token_secret.type == bootstrap.TYPE:
+    if token_secret.type == well_known.BOOTSTRAP_TOKEN_SECRET:
         yield from bootstrap.clean(bootstrap.Token(token_secret, view.now))
         return
     account = view.get(ServiceAccount, "bot")
@@ -88,13 +90,15 @@ def world_of(edits: list[int]) -> World:
     node = request_tree("system:node:n", "system:nodes", signer=kubelet, usages=usages)
     world.create(CertificateSigningRequest, node)
     world.create(ServiceAccount, {"metadata": {"name": "bot"}})
-    world.create(Secret, {"metadata": {"name": "held"}, "type": account_tokens.TYPE})
+    world.create(Secret, {"metadata": {"name": "held"}, "type": well_known.SERVICE_ACCOUNT_SECRET})
     expiration = timestamps.format(world.now + timedelta(seconds=TOKEN_TTL_S))
     data = {"token-id": "aaaaaa", "token-secret": "s", "usage-bootstrap-signing": "true"}
     data["expiration"] = expiration
     encoded = {key: _base64(text) for key, text in data.items()}
     metadata = {"name": "bootstrap-token-aaaaaa"}
-    world.create(Secret, {"metadata": metadata, "type": bootstrap.TYPE, "data": encoded})
+    world.create(
+        Secret, {"metadata": metadata, "type": well_known.BOOTSTRAP_TOKEN_SECRET, "data": encoded}
+    )
     world.create(ConfigMap, {"metadata": {"name": "cluster-info"}, "data": {"kubeconfig": "x"}})
     rule = {"clusterRoleSelectors": [{"matchLabels": {"part": "yes"}}]}
     world.create(ClusterRole, {"metadata": {"name": "whole"}, "aggregationRule": rule})

@@ -4,6 +4,7 @@ import ast
 import re
 import subprocess
 import tomllib
+from collections import Counter
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -145,6 +146,18 @@ def test_services_are_imported_only_through_pybernetes_services() -> None:
     assert [
         path for path in source_files() if direct_import.search((ROOT / path).read_text())
     ] == []
+
+
+def test_each_kubernetes_key_is_defined_in_one_module() -> None:
+    """A key that several modules use belongs in `pybernetes.machinery.well_known`."""
+    key = re.compile(r'"([a-z0-9.-]*(?:kubernetes|k8s)\.io/(?!v\d)[\w.-]+)"')
+    modules = Counter(
+        each
+        for path in source_files()
+        if path.startswith(("pybernetes/", "services/"))
+        for each in set(key.findall((ROOT / path).read_text()))
+    )
+    assert [each for each, count in modules.items() if count > 1] == []
 
 
 def test_no_todo_is_left_in_the_code() -> None:

@@ -20,9 +20,9 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import policy_table
 from pybernetes.diagnosis.core import dns
 from pybernetes.diagnosis.core.inquiry import abbreviate
+from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 from pybernetes.machinery.names import PORT_MAX
-from pybernetes.services.proxy.core.compiler import SERVICE_NAME_LABEL
 from pybernetes.services.proxy.core.endpoints import Endpoints
 from pybernetes.services.proxy.core.nodes import Nodes
 from pybernetes.services.proxy.core.policy import explanation, model, quota
@@ -192,7 +192,7 @@ class _Evaluator:
             ends = [await self._end("the gateway", model.GATEWAY)]
             ends.append(End(service.spec.cluster_ip, "", Endpoint(service.spec.cluster_ip)))
             return [explanation.examine(client, each, protocol, port.port) for each in ends]
-        selector = f"{SERVICE_NAME_LABEL}={meta.name}"
+        selector = f"{well_known.SERVICE_NAME}={meta.name}"
         slices = await self._client.list(EndpointSlice, meta.namespace, label_selector=selector)
         no_nodes = Nodes({}, (), self._service_cidr)
         return [
@@ -260,7 +260,7 @@ class _Evaluator:
                 specs = {(namespace, each.metadata.name): each.spec for each in policy_items}
                 self._policies[namespace] = [*quota.parse_namespace(specs)]
         labels = self._labels[namespace]
-        endpoint = member.endpoint(labels or {explanation.NAME_LABEL: namespace})
+        endpoint = member.endpoint(labels or {well_known.NAMESPACE_NAME: namespace})
         policies = self._policies[namespace] if member.uid else ()
         return End(name, namespace, endpoint, policies, has_namespace_labels=labels is not None)
 

@@ -1,8 +1,8 @@
 """Describes the containers of a pod."""
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
-DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 _LISTS = (
     ("", "containers", "containerStatuses"),
     ("ephemeral", "ephemeralContainers", "ephemeralContainerStatuses"),
@@ -17,7 +17,7 @@ def describe(pod: Json) -> list[Json]:
         by_name = {each["name"]: each for each in pod.get("status", {}).get(statuses) or ()}
         for each in pod["spec"].get(specs) or ():
             containers.append(_container(role, each, by_name.get(each["name"], {})))
-    default = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
+    default = (pod["metadata"].get("annotations") or {}).get(well_known.DEFAULT_CONTAINER)
     return sorted(containers, key=lambda each: each["name"] != default)
 
 

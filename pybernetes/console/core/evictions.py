@@ -5,12 +5,11 @@ Source: Kubernetes staging/src/k8s.io/kubectl/pkg/drain/filters.go, with --ignor
 
 from collections.abc import Iterable, Iterator
 
-from pybernetes.machinery import owners
+from pybernetes.machinery import owners, well_known
 from pybernetes.machinery.errors import ApiError, Conflict
 from pybernetes.machinery.resource import Json
 
 NAMES_SHOWN_MAX = 20
-_MIRROR = "kubernetes.io/config.mirror"
 
 
 def name_of(pod: Json) -> str:
@@ -55,7 +54,7 @@ def _is_finished(pod: Json) -> bool:
 
 
 def _is_skipped(pod: Json) -> bool:
-    if _MIRROR in (pod["metadata"].get("annotations") or {}):
+    if well_known.MIRROR_POD in (pod["metadata"].get("annotations") or {}):
         return True
     return (owners.controller_of(pod) or {}).get("kind") == "DaemonSet" and not _is_finished(pod)
 

@@ -5,7 +5,7 @@ Source: Kubernetes staging/src/k8s.io/kubectl/pkg/polymorphichelpers.
 
 from collections.abc import Iterable
 
-from pybernetes.machinery import owners
+from pybernetes.machinery import owners, well_known
 from pybernetes.machinery.errors import BadRequest, Conflict, NotFound
 from pybernetes.machinery.resource import Json, Resource
 
@@ -21,13 +21,11 @@ HISTORY = {
 JSON_PATCH = "application/json-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
-DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
-_CAUSE = "kubernetes.io/change-cause"
 _NOT_ROLLED_BACK = (
-    *("kubectl.kubernetes.io/last-applied-configuration", "deprecated.deployment.rollback.to"),
-    *(DEPLOYMENT_REVISION, "deployment.kubernetes.io/revision-history"),
-    *("deployment.kubernetes.io/desired-replicas", "deployment.kubernetes.io/max-replicas"),
+    *(well_known.LAST_APPLIED, "deprecated.deployment.rollback.to"),
+    *(well_known.REVISION, well_known.REVISION_HISTORY),
+    *(well_known.DESIRED_REPLICAS, well_known.MAX_REPLICAS),
 )
 
 
@@ -35,7 +33,7 @@ def numbered(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
     """Return a workload's ReplicaSets or ControllerRevisions by revision, newest first."""
     by_revision = {}
     for each in candidates:
-        number = str(each.get("revision") or _annotations(each).get(DEPLOYMENT_REVISION, ""))
+        number = str(each.get("revision") or _annotations(each).get(well_known.REVISION, ""))
         if number.isdecimal() and owners.is_controlled_by(each, workload["metadata"]["uid"]):
             by_revision[int(number)] = each
     return dict(sorted(by_revision.items(), reverse=True))
@@ -51,7 +49,7 @@ def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
             "images": [
                 container.get("image", "") for container in _template(each)["spec"]["containers"]
             ],
-            "cause": _annotations(each).get(_CAUSE, ""),
+            "cause": _annotations(each).get(well_known.CHANGE_CAUSE, ""),
             "current": number == current or (current is None and number == max(history)),
         }
         for number, each in history.items()

@@ -3,13 +3,13 @@
 import base64
 import re
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 HIDDEN = "(hidden)"
 REVEALING_CHARS_MIN = 8
 """A shorter value, such as `admin`, may be part of an annotation by chance."""
 
-_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _MANIFEST = re.compile(r"""\b(data|stringData)\\?["']?\s*:""")
 """Other tools also keep a copy of the manifest, which may have earlier values."""
 
@@ -21,7 +21,7 @@ def hidden(secret: Json) -> Json:
     revealing = [text for text in texts if len(text) >= REVEALING_CHARS_MIN]
 
     def redact(key: str, value: str) -> str:
-        is_copy = key == _LAST_APPLIED or _MANIFEST.search(value)
+        is_copy = key == well_known.LAST_APPLIED or _MANIFEST.search(value)
         return HIDDEN if is_copy or any(text in value for text in revealing) else value
 
     result = {**secret, **({"data": dict.fromkeys(data, HIDDEN)} if data else {})}

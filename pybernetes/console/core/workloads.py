@@ -8,10 +8,10 @@ from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
 from pybernetes.api.batch_v1 import CronJob
 from pybernetes.api.core_v1 import Pod
 from pybernetes.diagnosis.core.snapshot import controller_reference, template_of
+from pybernetes.machinery import well_known
 
 from . import states
 from .pod_states import State
-from .revisions import DEPLOYMENT_REVISION
 from .states import Summary
 
 DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
@@ -254,7 +254,7 @@ def _current_revision(obj: Any) -> str:
 def _deployment_revision(child: Workload) -> int:
     if child.parent is None or child.parent.key.kind != Deployment.resource.kind:
         return 0
-    text = child.obj.metadata.annotations.get(DEPLOYMENT_REVISION, "")
+    text = child.obj.metadata.annotations.get(well_known.REVISION, "")
     return int(text) if text.isdecimal() and len(text) <= REVISION_DIGITS_MAX else 0
 
 

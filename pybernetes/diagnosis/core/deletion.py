@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pybernetes.api.core_v1 import Namespace, PersistentVolumeClaim, Pod
 from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.machinery import well_known
 
 from . import nodes
 from .findings import WARNING, Ref, kubectl
@@ -14,11 +15,10 @@ from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, abbreviate, clamp_time
 
 TERMINATION_GRACE: Final = timedelta(minutes=1)
 """How long to wait for pods to stop, and for a node to confirm that after a pod's grace period."""
-_PVC_PROTECTION: Final = "kubernetes.io/pvc-protection"
 _DEPENDENCY_FINALIZERS: Final = {
     "foregroundDeletion": "its dependents are deleted",
-    "kubernetes.io/pv-protection": "its PVC is deleted",
-    _PVC_PROTECTION: "no pod uses it",
+    well_known.PV_FINALIZER: "its PVC is deleted",
+    well_known.PVC_FINALIZER: "no pod uses it",
 }
 
 
@@ -38,7 +38,7 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
             return
     if isinstance(obj, Namespace):
         yield from _namespace(inquiry, obj)
-    if isinstance(obj, PersistentVolumeClaim) and _PVC_PROTECTION in meta.finalizers:
+    if isinstance(obj, PersistentVolumeClaim) and well_known.PVC_FINALIZER in meta.finalizers:
         yield from _claim_in_use(inquiry, ref, meta)
     yield from finalizers(inquiry, ref, meta)
 

@@ -6,8 +6,8 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Namespace, Pod, Service
 from pybernetes.api.networking_v1 import NetworkPolicy
+from pybernetes.machinery import well_known
 from pybernetes.services.proxy.core.policy import model, verdicts
-from pybernetes.services.proxy.core.policy.explanation import NAME_LABEL
 from pybernetes.services.proxy.core.policy.model import EGRESS, Endpoint, Policy
 from pybernetes.services.proxy.core.table import UDP
 
@@ -47,7 +47,7 @@ def blocking(
         return replace(policy, rules={EGRESS: tuple(rules)})
 
     isolating = [x for x in policies if EGRESS in x.rules and verdicts.selects(x, client)]
-    known_labels = labels or {NAME_LABEL: NAMESPACE}
+    known_labels = labels or {well_known.NAMESPACE_NAME: NAMESPACE}
     server = model.cluster_dns(address or _UNKNOWN_ADDRESS).endpoint(known_labels)
     query = verdicts.Connection(client, server, UDP, PORT)
     return () if verdicts.egress(lambda _: map(opened, isolating), query).is_allowed else isolating

@@ -10,8 +10,8 @@ from dataclasses import replace
 from pybernetes.api.core_v1 import Namespace, Node, Pod, Service, ServicePort
 from pybernetes.api.networking_v1 import NetworkPolicy
 from pybernetes.contracts import policy_table
+from pybernetes.machinery import well_known
 from pybernetes.services.proxy.core.policy import model, quota, verdicts
-from pybernetes.services.proxy.core.policy.explanation import NAME_LABEL
 from pybernetes.services.proxy.core.policy.model import GATEWAY, INGRESS, Policy, Rule
 from pybernetes.services.proxy.core.table import TCP
 
@@ -31,7 +31,7 @@ def of_namespace(inquiry: Inquiry, namespace: str) -> Sequence[Policy]:
 def needs_namespace_labels(rule: Rule) -> bool:
     """Return whether a rule selects namespaces by more than their name."""
     keys = (each.key for selector in rule.selectors for each in selector.requirements)
-    known_keys = (model.NAMESPACE, model.NAMESPACE + NAME_LABEL)
+    known_keys = (model.NAMESPACE, model.NAMESPACE + well_known.NAMESPACE_NAME)
     return any(key.startswith(model.NAMESPACE) and key not in known_keys for key in keys)
 
 
@@ -127,7 +127,11 @@ def _is_allowed(
 def labels_of(inquiry: Inquiry, namespace: str) -> dict[str, str]:
     """Return a namespace's labels; only its name if it has not been read."""
     namespace_object = inquiry.snapshot.get(Namespace, "", namespace)
-    return namespace_object.metadata.labels if namespace_object else {NAME_LABEL: namespace}
+    return (
+        namespace_object.metadata.labels
+        if namespace_object
+        else {well_known.NAMESPACE_NAME: namespace}
+    )
 
 
 def _cause(

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Container, ContainerPort, Pod, Service, ServicePort
-from pybernetes.machinery import labels
+from pybernetes.machinery import labels, well_known
 
 from . import network_policies
 from .findings import ERROR, WARNING, Ref, Severity, command, kubectl
@@ -33,9 +33,9 @@ PODS_SAMPLED: Final = 5
 _NOT_PERMITTED: Final = "Permission denied"
 _LABELLED: Final[tuple[type[Any], ...]] = (*WORKLOADS, Pod)
 _POD_LABELS: Final = (
-    "statefulset.kubernetes.io/pod-name",
-    "apps.kubernetes.io/pod-index",
-    "batch.kubernetes.io/job-completion-index",
+    well_known.POD_NAME,
+    well_known.POD_INDEX,
+    well_known.COMPLETION_INDEX,
 )
 """Labels that controllers add to those of the pod template."""
 

@@ -8,6 +8,7 @@ from typing import Final
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 
 from .findings import Ref, command, kubectl
@@ -15,7 +16,6 @@ from .inquiry import APPLY_GRACE, CONTROLLER_GRACE, Cause, Inquiry, abbreviate, 
 from .snapshot import claims_of
 
 _FAILURES: Final = ("ProvisioningFailed", "FailedBinding", "VolumeMismatch")
-_NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 
 
 def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
@@ -99,7 +99,7 @@ def _pending(
     elif not class_name:
         reason = "it has no StorageClass, and no PersistentVolume matches it"
         step = "Create a matching PersistentVolume, or recreate the PVC with a storageClassName."
-    elif storage_class is not None and storage_class.provisioner != _NO_PROVISIONER:
+    elif storage_class is not None and storage_class.provisioner != well_known.NO_PROVISIONER:
         reason = f'provisioner "{storage_class.provisioner}" has not created its volume'
         step = f"Check that the provisioner is running: {kubectl('describe', ref)}"
     else:

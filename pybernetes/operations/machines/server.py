@@ -16,6 +16,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.tls import status_ssl_context
+from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer, add_MachinesServicer_to_server
@@ -34,7 +35,6 @@ REQUEST_BYTES_MAX: Final = 64 << 10
 API_TIMEOUT_S: Final = 5.0
 """The API call timeout; shorter than the clients' timeout, so that they receive the real error."""
 DRAIN_S: Final = 1.0
-ROLE_LABEL: Final = "node-role.kubernetes.io/control-plane"
 
 log = get_logger("machines")
 
@@ -115,9 +115,13 @@ async def _label_node(client: ObjectsClient, name: str) -> None:
         tasks.create_task(nodes.run())
         while await changed.wait():
             changed.clear()
-            if any(ROLE_LABEL not in node.metadata.labels for node in nodes.list()):
+            if any(
+                well_known.CONTROL_PLANE_ROLE not in node.metadata.labels for node in nodes.list()
+            ):
                 try:
-                    await client.patch(Node, name, {"metadata": {"labels": {ROLE_LABEL: ""}}})
+                    await client.patch(
+                        Node, name, {"metadata": {"labels": {well_known.CONTROL_PLANE_ROLE: ""}}}
+                    )
                 except ApiError as error:
                     log.warning("cannot label the Node", error=error.message)
                     await asyncio.sleep(RETRY_MAX_S)

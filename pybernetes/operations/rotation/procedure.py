@@ -17,7 +17,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts import node_agents
-from pybernetes.machinery import errors, timestamps
+from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 
@@ -100,7 +100,9 @@ class Procedure:
 
     async def token_secrets(self) -> list[Secret]:
         """Return the Secrets that hold a service account token."""
-        secret_list = await self._client.list(Secret, field_selector=f"type={account_tokens.TYPE}")
+        secret_list = await self._client.list(
+            Secret, field_selector=f"type={well_known.SERVICE_ACCOUNT_SECRET}"
+        )
         return list(secret_list.items)
 
     async def _advance(self) -> None:
@@ -156,7 +158,7 @@ class Procedure:
                     account_tokens.request(secret),
                     meta.namespace,
                     subresource="token",
-                    name=meta.annotations[account_tokens.NAME],
+                    name=meta.annotations[well_known.SERVICE_ACCOUNT_NAME],
                 )
                 token = base64.b64encode(issued["status"]["token"].encode()).decode()
                 current = {"resourceVersion": meta.resource_version}

@@ -9,6 +9,7 @@ import msgspec
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Container, Pod, Service
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -18,7 +19,6 @@ from .client_configs import ADMISSION_KINDS, CRD, ServicePort, at, client_config
 INSTALLED_FIRST = ("Namespace", CRD, "PriorityClass", "ServiceAccount", "Secret", "ConfigMap")
 ADD_ONS = re.compile(r"(cert-manager\.io|certmanager\.k8s\.io|monitoring\.coreos\.com)/.*")
 SAME_AS_V1 = ("rbac.authorization.k8s.io/v1beta1", "policy/v1beta1", "scheduling.k8s.io/v1beta1")
-DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 COPY = "-pybernetes"
 CHOOSE = "choose with --deployment (in Python, deployment=)"
 
@@ -201,7 +201,7 @@ def _container(pod: Pod, deployment: str, name: str) -> Container:
     by_name = {each.name: each for each in pod.spec.containers}
     others = [each for each in by_name if not each.endswith("-proxy")] or list(by_name)
     only = others[0] if len(others) == 1 else ""
-    guesses = (pod.metadata.annotations.get(DEFAULT_CONTAINER, ""), "manager", only)
+    guesses = (pod.metadata.annotations.get(well_known.DEFAULT_CONTAINER, ""), "manager", only)
     for each in [name] if name else guesses:
         if each in by_name:
             return by_name[each]

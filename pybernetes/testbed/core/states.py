@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -113,7 +114,7 @@ def is_derived(obj: Json) -> bool:
     """Return whether a built-in controller maintains this object as a function of another."""
     metadata = obj["metadata"]
     if obj["kind"] == "Endpoints":
-        return "endpoints.kubernetes.io/managed-by" in (metadata.get("labels") or ())
+        return well_known.ENDPOINTS_MANAGED_BY in (metadata.get("labels") or ())
     if (obj["kind"], metadata.get("name")) == ("ConfigMap", "kube-root-ca.crt"):
         return True
     owners = _DERIVED.get(obj["kind"], ())

@@ -7,7 +7,7 @@ import msgspec
 import orjson
 
 from pybernetes.formats import yaml_values
-from pybernetes.machinery import errors, names
+from pybernetes.machinery import errors, names, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import wire
@@ -180,7 +180,7 @@ def initial_events(listed: bytes) -> list[bytes]:
     """Return a list in JSON as the events with which a streaming list begins."""
     tree = orjson.loads(listed)
     names = {"apiVersion": tree["apiVersion"], "kind": tree["kind"].removesuffix("List")}
-    end = tree["metadata"] | {"annotations": {"k8s.io/initial-events-end": "true"}}
+    end = tree["metadata"] | {"annotations": {well_known.INITIAL_EVENTS_END: "true"}}
     events = [*(("ADDED", each) for each in tree["items"] or ()), ("BOOKMARK", {"metadata": end})]
     return [orjson.dumps({"type": kind, "object": names | obj}) + b"\n" for kind, obj in events]
 

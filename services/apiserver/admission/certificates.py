@@ -5,7 +5,7 @@ Source: Kubernetes plugin/pkg/admission/certificates, pkg/certauthorization.
 
 import base64
 
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 from pybernetes.machinery.resource import Resource
 
 from ..auth.authn import MASTERS
@@ -16,8 +16,6 @@ from ..core.rules import certificate_rules
 from ..writing.admission_chain import Attributes
 
 GROUP = "certificates.k8s.io"
-CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
-"""The signer of API server client certificates."""
 
 
 class _Signer:
@@ -84,11 +82,11 @@ class CertificateSubjectRestriction:
         return target == ("create", GROUP, "certificatesigningrequests", "")
 
     async def validate(self, attributes: Attributes) -> None:
-        if trees.text(attributes.new, "spec.signerName") != CLIENT_SIGNER:
+        if trees.text(attributes.new, "spec.signerName") != well_known.CLIENT_SIGNER:
             return
         pem = base64.b64decode(trees.text(attributes.new, "spec.request"))
         if MASTERS in certificate_rules.organizations(pem):
-            reason = f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
+            reason = f"use of {well_known.CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
             raise errors.forbidden(attributes.resource, attributes.name, reason)
 
     def basis(self, attributes: Attributes) -> None:

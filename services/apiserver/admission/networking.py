@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from pybernetes.contracts import ingress_annotations
-from pybernetes.machinery import errors, timestamps
+from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import request_notes, trees
@@ -14,8 +14,6 @@ from .summary import Objects, Summary
 CLASSES: Final = Resource(
     "networking.k8s.io", "v1", "IngressClass", "ingressclasses", namespaced=False
 )
-_IS_DEFAULT: Final = "ingressclass.kubernetes.io/is-default-class"
-_OLD_CLASS: Final = "kubernetes.io/ingress.class"
 
 
 class DefaultIngressClass:
@@ -39,10 +37,16 @@ class DefaultIngressClass:
         ingress = attributes.new
         assert ingress is not None
         spec, annotations = trees.ensure(ingress, "spec"), trees.annotations_of(ingress)
-        has_class = spec.get("ingressClassName") is not None or _OLD_CLASS in annotations
+        has_class = (
+            spec.get("ingressClassName") is not None or well_known.INGRESS_CLASS in annotations
+        )
         if attributes.verb == "create" and not has_class and (default_class := self._default.get()):
             spec["ingressClassName"] = default_class
-        name = spec.get("ingressClassName") or annotations.get(_OLD_CLASS) or self._default.get()
+        name = (
+            spec.get("ingressClassName")
+            or annotations.get(well_known.INGRESS_CLASS)
+            or self._default.get()
+        )
         controller = self._controllers.get().get(name)
         if controller == ingress_annotations.CONTROLLER:
             for text in (
@@ -60,7 +64,11 @@ class DefaultIngressClass:
 
 def default_class(classes: Iterable[Json]) -> str:
     """Return the name of the newest default class, or "". Ties are broken by name."""
-    defaults = [each for each in classes if trees.annotations_of(each).get(_IS_DEFAULT) == "true"]
+    defaults = [
+        each
+        for each in classes
+        if trees.annotations_of(each).get(well_known.DEFAULT_INGRESS_CLASS) == "true"
+    ]
     newest = min(defaults, key=_newest_first, default=None)
     return trees.name_of(newest)
 

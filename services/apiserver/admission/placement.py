@@ -6,7 +6,7 @@ TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and LimitPodHardAntiAf
 from collections.abc import Mapping
 from typing import Final
 
-from pybernetes.machinery import errors, names
+from pybernetes.machinery import errors, names, well_known
 from pybernetes.machinery.errors import Unexplained
 from pybernetes.machinery.resource import Json, Resource
 
@@ -17,10 +17,9 @@ from .namespace_lifecycle import namespace_of
 from .summary import Objects
 
 NODES: Final = Resource("", "v1", "Node", "nodes", namespaced=False)
-_NOT_READY: Final = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
-_TOPOLOGY: Final = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone")
+_NOT_READY: Final = {"key": well_known.NOT_READY, "effect": "NoSchedule"}
+_TOPOLOGY: Final = (well_known.REGION, well_known.ZONE)
 _SELECTOR: Final = "scheduler.alpha.kubernetes.io/node-selector"
-_HOSTNAME: Final = "kubernetes.io/hostname"
 
 
 class TaintNodesByCondition:
@@ -153,10 +152,10 @@ class LimitPodHardAntiAffinityTopology:
     async def validate(self, attributes: Attributes) -> None:
         path = "spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution"
         for term in trees.items(attributes.new, path):
-            if (key := term.get("topologyKey")) != _HOSTNAME:
+            if (key := term.get("topologyKey")) != well_known.HOSTNAME:
                 reason = (
                     "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey "
-                    f"{key} but only key {_HOSTNAME} is allowed"
+                    f"{key} but only key {well_known.HOSTNAME} is allowed"
                 )
                 raise errors.forbidden(attributes.resource, attributes.name, reason)
 

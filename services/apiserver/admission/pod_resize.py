@@ -5,7 +5,7 @@ Source: Kubernetes plugin/pkg/admission/podresize.
 
 from collections.abc import Iterator
 
-from pybernetes.machinery import errors, quantity
+from pybernetes.machinery import errors, quantity, well_known
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rules import quota
@@ -36,7 +36,7 @@ class PodResizeValidator:
         node = self._objects.of(NODES).get(paths.key(NODES, "", name))
         if node is None:
             raise _forbidden(attributes, f'node "{name}" not found', "")
-        system = node.labels.get("kubernetes.io/os", "linux")
+        system = node.labels.get(well_known.OS, "linux")
         if system != "linux":
             detail = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
             raise _forbidden(attributes, detail, "UnsupportedPlatform")

@@ -2,12 +2,11 @@
 
 import asyncio
 
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
 from ..core.auth import account_volumes
-from ..core.resources.pod_annotations import MIRROR
 from ..core.watching.selection import Selection
 from ..storage import paths
 from ..storage.cache import Caches
@@ -32,7 +31,7 @@ class ServiceAccount:
         """Apply the ServiceAccount to the pod. Raises Forbidden if it does not exist."""
         pod = attributes.new
         assert pod is not None
-        if MIRROR in trees.annotations_of(pod):
+        if well_known.MIRROR_POD in trees.annotations_of(pod):
             return
         spec = trees.ensure(pod, "spec")
         name = _name(spec)

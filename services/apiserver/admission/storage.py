@@ -6,12 +6,11 @@ Source: Kubernetes plugin/pkg/admission/storage.
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from pybernetes.machinery import errors, quantity, timestamps
+from pybernetes.machinery import errors, quantity, timestamps, well_known
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rules import volumes
 
 from ..core import trees
-from ..core.resources.volume_columns import BETA_CLASS_ANNOTATION
 from ..core.watching.selection import Selection
 from ..storage import paths
 from ..storage.cache import Caches
@@ -22,9 +21,9 @@ CLASSES: Final = Resource(
 )
 _PVCS: Final = ("", "persistentvolumeclaims")
 _FINALIZERS: Final[Mapping[tuple[str, str], str]] = {
-    _PVCS: "kubernetes.io/pvc-protection",
-    ("", "persistentvolumes"): "kubernetes.io/pv-protection",
-    ("storage.k8s.io", "volumeattributesclasses"): "kubernetes.io/vac-protection",
+    _PVCS: well_known.PVC_FINALIZER,
+    ("", "persistentvolumes"): well_known.PV_FINALIZER,
+    ("storage.k8s.io", "volumeattributesclasses"): well_known.VAC_FINALIZER,
 }
 _SIZE = "spec.resources.requests.storage"
 
@@ -46,7 +45,7 @@ class DefaultStorageClass:
         spec = trees.ensure(pvc, "spec")
         if spec.get(
             "storageClassName"
-        ) is not None or BETA_CLASS_ANNOTATION in trees.annotations_of(pvc):
+        ) is not None or well_known.BETA_STORAGE_CLASS in trees.annotations_of(pvc):
             return
         if default_class := volumes.default_class(self._classes()):
             spec["storageClassName"] = default_class
@@ -126,5 +125,5 @@ def _grows(new: Json, old: Json) -> bool:
 
 
 def _class_of(pvc: Json) -> str:
-    old = trees.annotations_of(pvc).get(BETA_CLASS_ANNOTATION)
+    old = trees.annotations_of(pvc).get(well_known.BETA_STORAGE_CLASS)
     return trees.text(pvc, "spec.storageClassName") if old is None else old

@@ -5,6 +5,7 @@ from typing import Final
 
 import orjson
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import Internal, Unexplained
 from pybernetes.machinery.resource import Json, Resource
 
@@ -92,7 +93,7 @@ class PodTolerationRestriction:
             annotated = await self._namespace_tolerations(attributes, _DEFAULTS)
             added = self._default if annotated is None else annotated
         if qos_class(pod) != "BestEffort":
-            key = "node.kubernetes.io/memory-pressure"
+            key = well_known.MEMORY_PRESSURE
             added = [*added, {"key": key, "operator": "Exists", "effect": "NoSchedule"}]
         if added:
             spec["tolerations"] = tolerations.merged(trees.items(spec, "tolerations"), added)

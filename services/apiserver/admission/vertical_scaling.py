@@ -7,11 +7,11 @@ pod strategy validates the result.
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Final
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rules import vertical_scaling
 
 from ..core import trees
-from ..core.resources.pod_annotations import MIRROR
 from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import WatchCache
@@ -45,7 +45,7 @@ class VerticalScaling:
         pod = attributes.new
         assert pod is not None
         autoscalers = self._all(AUTOSCALERS, attributes.namespace)
-        if not autoscalers or MIRROR in trees.annotations_of(pod):
+        if not autoscalers or well_known.MIRROR_POD in trees.annotations_of(pod):
             return
         owners = set(self._owners(pod, attributes.namespace))
         for vpa in sorted((entry.tree() for entry in autoscalers), key=_age):

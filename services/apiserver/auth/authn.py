@@ -8,6 +8,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Protocol
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
@@ -17,7 +18,6 @@ from pybernetes.transport.subjects import names_of, validity_of
 AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"
 MASTERS = "system:masters"
-CREDENTIAL = "authentication.kubernetes.io/credential-id"
 
 Extra = tuple[tuple[str, tuple[str, ...]], ...]
 
@@ -137,7 +137,7 @@ def certificate_identity(certificate: bytes) -> CertificateIdentity:
     if not names.common_name:
         return CertificateIdentity(None, *validity)
     uid = names.user_ids[0] if names.user_ids else ""
-    extra = ((CREDENTIAL, (f"X509SHA256={sha256(certificate).hexdigest()}",)),)
+    extra = ((well_known.CREDENTIAL_ID, (f"X509SHA256={sha256(certificate).hexdigest()}",)),)
     user = User(names.common_name, names.organizations, uid, extra)
     return CertificateIdentity(with_implied_group(user), *validity)
 

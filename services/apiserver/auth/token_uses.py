@@ -7,6 +7,7 @@ from datetime import timedelta
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
+from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError, Unauthorized
 from pybernetes.machinery.resource import Json
 
@@ -16,9 +17,6 @@ from ..writing.registry import Registry
 
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
 """The ConfigMap that records since when token use has been tracked."""
-TYPE = "kubernetes.io/service-account-token"
-LAST_USED = "kubernetes.io/legacy-token-last-used"
-INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 
 log = get_logger("tokens")
 
@@ -33,26 +31,29 @@ class TokenUses:
 
     async def record_use(self, secret: Json, account: str) -> None:
         """Record a token's use. Raises Unauthorized if it has been marked as invalid."""
-        if trees.text(secret, "type") != TYPE:
+        if trees.text(secret, "type") != well_known.SERVICE_ACCOUNT_SECRET:
             return
         labels, today = trees.labels_of(secret), self._clock.now().date()
         namespace, name = trees.namespace_of(secret), trees.name_of(secret)
-        if labels.get(LAST_USED) not in (str(today), str(today + timedelta(days=1))):
+        if labels.get(well_known.TOKEN_LAST_USED) not in (
+            str(today),
+            str(today + timedelta(days=1)),
+        ):
             try:
                 await self._registry.modify(
                     self._secrets, namespace, name, lambda found: _labelled(found, str(today))
                 )
             except ApiError as error:  # retried on the next use
                 log.warning("cannot record the use of a token", secret=name, why=error.message)
-        if labels.get(INVALID_SINCE):
+        if labels.get(well_known.TOKEN_INVALID_SINCE):
             raise Unauthorized(
                 f"the token in secret {namespace}/{name} for service account {namespace}/{account} "
                 "has been marked invalid. Use tokens from the TokenRequest API or manually created "
-                f"secret-based tokens, or remove the '{INVALID_SINCE}' label from the secret to "
-                "temporarily allow use of this token"
+                f"secret-based tokens, or remove the '{well_known.TOKEN_INVALID_SINCE}' label from "
+                "the secret to temporarily allow use of this token"
             )
 
 
 def _labelled(secret: Json, today: str) -> Json:
-    labels = {**trees.labels_of(secret), LAST_USED: today}
+    labels = {**trees.labels_of(secret), well_known.TOKEN_LAST_USED: today}
     return {**secret, "metadata": {**secret["metadata"], "labels": labels}}

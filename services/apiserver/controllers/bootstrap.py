@@ -9,6 +9,7 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
@@ -37,7 +38,7 @@ NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 STORAGE_CLASS: Json = {
     "metadata": {
         "name": "standard",
-        "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
+        "annotations": {well_known.DEFAULT_STORAGE_CLASS: "true"},
     },
     "provisioner": local_volumes.PROVISIONER,
     "reclaimPolicy": "Delete",

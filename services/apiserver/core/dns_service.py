@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from . import trees
@@ -10,7 +11,7 @@ NAME: Final = "kube-dns"
 ADDRESS_OFFSET: Final = 10
 """Cluster DNS has the tenth address of the Service CIDR."""
 
-_LABELS: Final = {"k8s-app": NAME, "service.kubernetes.io/service-proxy-name": "pybernetes-dns"}
+_LABELS: Final = {"k8s-app": NAME, well_known.PROXY_NAME: "pybernetes-dns"}
 """The second label keeps the Service from being proxied: the DNS server listens on its address."""
 _PORTS: Final = (
     {"name": "dns", "port": 53, "protocol": "UDP"},

@@ -4,12 +4,12 @@ import ipaddress
 from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .components import Endpoint
 
 SERVICE: Final = "kubernetes"
-SERVICE_LABEL: Final = "kubernetes.io/service-name"
 PORT_NAME: Final = "https"
 
 K = TypeVar("K", int, tuple[int, int])
@@ -28,7 +28,7 @@ def subsets(endpoints: Iterable[Endpoint], port_name: str) -> list[Json]:
 
 def kubernetes_endpoints(servers: Iterable[Endpoint]) -> Json:
     """Return the Endpoints of the `kubernetes` Service."""
-    labels = {"endpointslice.kubernetes.io/skip-mirror": "true"}
+    labels = {well_known.SKIP_MIRROR: "true"}
     return {"metadata": {"name": SERVICE, "labels": labels}, "subsets": subsets(servers, PORT_NAME)}
 
 
@@ -39,7 +39,7 @@ def kubernetes_slices(servers: Iterable[Endpoint]) -> list[Json]:
         {
             "metadata": {
                 "name": f"{SERVICE}-ipv{family}-{port}" if index else SERVICE,
-                "labels": {SERVICE_LABEL: SERVICE},
+                "labels": {well_known.SERVICE_NAME: SERVICE},
             },
             "addressType": f"IPv{family}",
             "endpoints": [

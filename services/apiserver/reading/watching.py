@@ -5,6 +5,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 
 import orjson
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
@@ -20,8 +21,6 @@ BOOKMARK_S = 60.0
 
 INITIAL_BATCH_SIZE = 250
 """Initial events sent per batch, yielding to other tasks in between."""
-
-INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +46,7 @@ class Bookmark:
         """Return the object of the BOOKMARK event."""
         metadata: Json = {"resourceVersion": str(self.revision)}
         if self.ends_initial:
-            metadata["annotations"] = {INITIAL_EVENTS_END: "true"}
+            metadata["annotations"] = {well_known.INITIAL_EVENTS_END: "true"}
         return {"kind": resource.kind, "apiVersion": resource.api_version, "metadata": metadata}
 
 

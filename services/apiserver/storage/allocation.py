@@ -16,7 +16,7 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.machinery import errors, timestamps
+from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -222,8 +222,8 @@ def address_metadata(address: str) -> Json:
     return {
         "name": _canonical(address),
         "labels": {
-            "ipaddress.kubernetes.io/ip-family": "IPv6" if ":" in address else "IPv4",
-            "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
+            well_known.IP_FAMILY: "IPv6" if ":" in address else "IPv4",
+            well_known.IP_MANAGED_BY: "ipallocator.k8s.io",
         },
     }
 

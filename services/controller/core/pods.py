@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 
 from pybernetes.api.core_v1 import Pod, PodCondition
+from pybernetes.machinery import well_known
 
-DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 _PHASE_RANK = {"": 0, "Pending": 0, "Unknown": 1, "Running": 2}
 _MAX_TIME = datetime.max.replace(tzinfo=UTC)
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
@@ -88,7 +88,7 @@ def deletion_rank(
 def deletion_cost(pod: Pod) -> int:
     """Return the pod-deletion-cost annotation; 0 if it is missing or invalid."""
     try:
-        return int(pod.metadata.annotations.get(DELETION_COST, "0"))
+        return int(pod.metadata.annotations.get(well_known.DELETION_COST, "0"))
     except ValueError:
         return 0
 

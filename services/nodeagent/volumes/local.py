@@ -15,7 +15,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.component.logs import get_logger
 from pybernetes.contracts import local_volumes
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config
@@ -199,5 +199,5 @@ def awaits_cleanup(volume: PersistentVolume) -> bool:
     return (
         meta.deletion_timestamp is not None
         and local_volumes.FINALIZER in meta.finalizers
-        and local_volumes.PROTECTION not in meta.finalizers
+        and well_known.PV_FINALIZER not in meta.finalizers
     )

@@ -4,14 +4,13 @@ from collections.abc import Collection, Iterable, Mapping
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.machinery import well_known
 
 from . import host_ports
 from .host_ports import NodeClaims
 from .nodes import NodeInfo, Nodes
 from .service_routes import Networks, Rank, ServiceRoutes
 from .table import LOOPBACK, Front, Refusal, Request, Table
-
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 Key = tuple[str, str]
 """Namespace and name of a Service."""
@@ -62,7 +61,7 @@ def by_service(slices: Iterable[EndpointSlice]) -> dict[Key, tuple[EndpointSlice
     """Group slices by the Service they belong to."""
     groups: dict[Key, list[EndpointSlice]] = {}
     for endpoint_slice in slices:
-        name = endpoint_slice.metadata.labels.get(SERVICE_NAME_LABEL)
+        name = endpoint_slice.metadata.labels.get(well_known.SERVICE_NAME)
         if name:
             groups.setdefault((endpoint_slice.metadata.namespace, name), []).append(endpoint_slice)
     return {

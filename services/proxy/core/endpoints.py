@@ -7,11 +7,10 @@ from collections.abc import Collection, Iterable, Iterator
 
 from pybernetes.api.core_v1 import ServicePort
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions, EndpointSlice
+from pybernetes.machinery import well_known
 
 from .nodes import Nodes
 from .table import TCP, Backend, Backends
-
-HEADLESS_LABEL = "service.kubernetes.io/headless"
 
 _Index = dict[str, list[Backend]]
 
@@ -81,7 +80,7 @@ def _backends(
     for endpoint_slice in slices:
         is_proxied = (
             endpoint_slice.address_type == "IPv4"
-            and HEADLESS_LABEL not in endpoint_slice.metadata.labels
+            and well_known.HEADLESS not in endpoint_slice.metadata.labels
         )
         if is_proxied and (number := _target(endpoint_slice, port)) is not None:
             for endpoint in endpoint_slice.endpoints:

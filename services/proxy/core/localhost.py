@@ -5,10 +5,10 @@ They are read from the gateways' Services, which the proxies of workers watch to
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS
+from pybernetes.machinery import well_known
 
 from .compiler import Key
 from .records import packed
-from .service_routes import PROXY_NAME_LABEL
 
 
 class LocalhostNames:
@@ -43,6 +43,6 @@ class LocalhostNames:
 
 def _hosts(service: Service) -> set[str]:
     meta = service.metadata
-    if meta.labels.get(PROXY_NAME_LABEL) != CONTROLLER_NAME:
+    if meta.labels.get(well_known.PROXY_NAME) != CONTROLLER_NAME:
         return set()
     return set(meta.annotations.get(LOCALHOST_HOSTS, "").split(",")) - {""}

@@ -15,8 +15,9 @@ from typing import Any, NamedTuple
 from pybernetes.api.core_v1 import Service, ServicePort
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.contracts import published_ports
+from pybernetes.machinery import well_known
 
-from .endpoints import HEADLESS_LABEL, Endpoints
+from .endpoints import Endpoints
 from .nodes import HOST, Nodes
 from .table import (
     PROTOCOLS,
@@ -31,8 +32,6 @@ from .table import (
     Route,
 )
 
-PROXY_NAME_LABEL = "service.kubernetes.io/service-proxy-name"
-SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
 AFFINITY_DEFAULT_S = 10_800
 """Kubernetes' default of sessionAffinityConfig.clientIP.timeoutSeconds."""
 SPECIAL = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")))
@@ -220,7 +219,7 @@ def _is_proxied(service: Service) -> bool:
     spec, labels = service.spec, service.metadata.labels
     if spec.type == "ExternalName" or spec.cluster_ip in ("", "None") or ":" in spec.cluster_ip:
         return False
-    return PROXY_NAME_LABEL not in labels and HEADLESS_LABEL not in labels
+    return well_known.PROXY_NAME not in labels and well_known.HEADLESS not in labels
 
 
 def _parse_ipv4(text: str) -> IPv4Address:
@@ -233,7 +232,7 @@ def _parse_ipv4(text: str) -> IPv4Address:
 
 def _source_ranges(service: Service) -> tuple[IPv4Network, ...] | None:
     """Return the Service's loadBalancerSourceRanges, or None if it is unrestricted."""
-    annotation = service.metadata.annotations.get(SOURCE_RANGES_ANNOTATION, "").strip()
+    annotation = service.metadata.annotations.get(well_known.SOURCE_RANGES, "").strip()
     texts = service.spec.load_balancer_source_ranges or (annotation and annotation.split(","))
     if not texts:
         return None

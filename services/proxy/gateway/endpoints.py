@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer
 from pybernetes.component.logs import get_logger
+from pybernetes.machinery import well_known
 
 from ..core.balancer import Balancer, Load
 from ..core.gateway.endpoints import backends_of, external_backends
@@ -205,5 +206,5 @@ class Endpoints:
 
 
 def _service_of(endpoint_slice: EndpointSlice) -> Iterator[str]:
-    if name := endpoint_slice.metadata.labels.get("kubernetes.io/service-name"):
+    if name := endpoint_slice.metadata.labels.get(well_known.SERVICE_NAME):
         yield f"{endpoint_slice.metadata.namespace}/{name}"

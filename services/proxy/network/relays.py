@@ -13,12 +13,12 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informers
 from pybernetes.client.kinds import key_of
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
+from pybernetes.machinery import well_known
 
 from ..config import Config, cluster_networks, serves_ingress
 from ..core import machines
 from ..core.endpoints import is_ready
 from ..core.machines import Path
-from ..core.service_routes import PROXY_NAME_LABEL
 
 API_SERVERS: Final = ("default", "kubernetes")
 
@@ -58,7 +58,7 @@ class GatewayRelay:
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
         if old is not None and self._addresses.pop(key_of(old), None) is not None:
             self._changed()
-        if new is not None and new.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME:
+        if new is not None and new.metadata.labels.get(well_known.PROXY_NAME) == CONTROLLER_NAME:
             texts = (new.spec.cluster_ip, *(each.ip for each in new.status.load_balancer.ingress))
             ips = (IPv4Address(each) for each in texts if "." in each and ":" not in each)
             networks = (self._networks.services, self._networks.load_balancers or ())

@@ -8,6 +8,7 @@ from typing import Any
 
 from pybernetes.api.core_v1 import Namespace, Secret, Service
 from pybernetes.client.informer import Informer, Informers
+from pybernetes.machinery import well_known
 
 from ..core.routes.authentication import Unread
 from ..core.routes.objects import Object
@@ -16,8 +17,6 @@ from .certificates import parse_secret
 
 Key = tuple[str, str, str]
 """An object's kind, namespace and name."""
-
-TLS_TYPE = "kubernetes.io/tls"
 
 
 class Lookups:
@@ -41,7 +40,7 @@ class Lookups:
         self._watched: dict[Key, Informer[Secret]] = {}
         """An informer for each Secret of basic auth; the proxy caches no others but TLS Secrets."""
         self.services = informers.of(Service)
-        self._secrets = informers.of(Secret, field_selector=f"type={TLS_TYPE}")
+        self._secrets = informers.of(Secret, field_selector=f"type={well_known.TLS_SECRET}")
         self.follow(self.services, self.changed)
         self.follow(self._secrets, self._secret_changed)
 
@@ -132,7 +131,7 @@ class Lookups:
         self.depend_on(key := ("Secret", namespace, name))
         secret = self._secrets.get(namespace, name)
         if secret is None:
-            return f"Secret {namespace}/{name} of type {TLS_TYPE} not found"
+            return f"Secret {namespace}/{name} of type {well_known.TLS_SECRET} not found"
         if key not in self._parsed:
             self._parsed[key] = parse_secret(secret)
         return self._parsed[key]

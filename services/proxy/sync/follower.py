@@ -15,11 +15,11 @@ from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import key_of
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Progress
+from pybernetes.machinery import well_known
 from pybernetes.rules import host_ports
-from pybernetes.rules.node_labels import ZONE
 
 from ..core import host_address
-from ..core.compiler import SERVICE_NAME_LABEL, Compiler, Key
+from ..core.compiler import Compiler, Key
 from ..core.host_ports import NodeClaims
 from ..core.machines import external_ip, node_ip, nodes_with_valid_ip
 from ..core.nodes import MACHINES, NodeInfo
@@ -236,7 +236,7 @@ def _named_host() -> str:
 
 def _service_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
     if endpoint_slice is None or not (
-        name := endpoint_slice.metadata.labels.get(SERVICE_NAME_LABEL)
+        name := endpoint_slice.metadata.labels.get(well_known.SERVICE_NAME)
     ):
         return []
     return [(endpoint_slice.metadata.namespace, name)]
@@ -254,7 +254,7 @@ def _info(node: Node) -> NodeInfo:
     return NodeInfo(
         node_ip(node),
         node.spec.pod_cidr,
-        node.metadata.labels.get(ZONE, ""),
+        node.metadata.labels.get(well_known.ZONE, ""),
         external_ip(node),
         node.status.daemon_endpoints.kubelet_endpoint.port,
     )

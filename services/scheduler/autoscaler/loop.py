@@ -12,6 +12,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.machinery import well_known
 
 from ..core.autoscaling import scale_down, scale_up
 from ..core.autoscaling.drain import drain_taint
@@ -32,7 +33,6 @@ PAUSE_FACTOR: Final = 4
 """After a simulation the loop rests this many times as long, which batches the changes."""
 START_MAX: Final = timedelta(minutes=2)
 """Pending pods stop counting on a node that is not Ready after this time."""
-NOT_READY: Final = "node.kubernetes.io/not-ready"
 
 log = get_logger("autoscaler")
 
@@ -175,7 +175,9 @@ class Autoscaler:
                 if now >= since + START_MAX:
                     if node is None:
                         self._starting_since[name] = since
-                elif node is None or any(each.key == NOT_READY for each in node.spec.taints):
+                elif node is None or any(
+                    each.key == well_known.NOT_READY for each in node.spec.taints
+                ):
                     self._starting_since[name] = since
                     simulation.add_node(new_node(group, number), self._observed.daemon_pods)
                     starting.add(name)

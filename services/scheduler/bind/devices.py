@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import errors, timestamps
+from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import device_claims
 
@@ -18,9 +18,6 @@ from ..core.devices.inventory import NOT_AVAILABLE, is_available_on
 from ..core.devices.readiness import readiness
 from ..core.framework import PodInfo
 from ..core.schedule import Unschedulable
-
-FINALIZER = "resource.kubernetes.io/delete-protection"
-"""Keeps a ResourceClaim until its devices are deallocated."""
 
 
 class DeviceBinder:
@@ -113,7 +110,9 @@ class DeviceBinder:
 
     async def _discard(self, claim: ResourceClaim, pod_uid: str) -> frozenset[str]:
         """Delete a ResourceClaim that was created for a pod in a failed attempt."""
-        finalizers = [each for each in claim.metadata.finalizers if each != FINALIZER]
+        finalizers = [
+            each for each in claim.metadata.finalizers if each != well_known.DRA_FINALIZER
+        ]
         meta = claim.metadata
         try:
             await self._patch(claim, {"metadata": {"finalizers": finalizers or None}})
@@ -151,8 +150,8 @@ class DeviceBinder:
                 raise errors.Invalid(f"claim {_key(claim)} got deallocated in the meantime")
             now = timestamps.format(self._clock.now())
             change["allocation"] = {**msgspec.to_builtins(allocation), "allocationTimestamp": now}
-            if FINALIZER not in claim.metadata.finalizers:
-                finalizers = [*claim.metadata.finalizers, FINALIZER]
+            if well_known.DRA_FINALIZER not in claim.metadata.finalizers:
+                finalizers = [*claim.metadata.finalizers, well_known.DRA_FINALIZER]
                 claim = await self._patch(claim, {"metadata": {"finalizers": finalizers}})
         elif (node_info := self._cluster.node(node)) is None or not is_available_on(
             claim, node_info

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import volumes
 
@@ -255,7 +256,7 @@ class Volumes:
         storage_class = self.classes.get(volumes.class_of(pvc))
         return (
             storage_class is not None
-            and storage_class.provisioner != volumes.NO_PROVISIONER
+            and storage_class.provisioner != well_known.NO_PROVISIONER
             and volumes.is_allowed(storage_class.allowed_topologies, node.labels)
         )
 

@@ -12,7 +12,7 @@ import pytest
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.contracts import auto_rollback
-from pybernetes.machinery import conditions
+from pybernetes.machinery import conditions, well_known
 from pybernetes.operations.faults import PYBERNETES
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.waiting import until
@@ -147,7 +147,7 @@ def apply(pyb: Pyb, file: Path, version: str, *env: str) -> None:
     for name, flags in (("client", ()), ("server", ("--server-side",)), ("pruned", ())):
         settings = f"{name}-{version}" if name == "pruned" else name
         obj = workload("Deployment", version, *env)
-        annotations = {auto_rollback.ENABLED: "true", auto_rollback.CHANGE_CAUSE: version}
+        annotations = {auto_rollback.ENABLED: "true", well_known.CHANGE_CAUSE: version}
         obj["metadata"] = {"name": name, "annotations": annotations}
         spec = obj["spec"]
         spec["selector"]["matchLabels"] = spec["template"]["metadata"]["labels"] = {"app": name}

@@ -7,13 +7,12 @@ from typing import Any
 import orjson
 
 from pybernetes.component.ids import SequentialIds
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core import strategies
 from pybernetes.services.apiserver.core.served_resources import ServedResources
-from pybernetes.services.apiserver.core.writing.client_side import LAST_APPLIED
 from pybernetes.services.apiserver.wire.decode import FieldValidation, normalised
 from pybernetes.services.apiserver.writing.patches import Patch, PatchRequest, PatchType
 from pybernetes.services.apiserver.writing.preparing import Options, Preparer
@@ -62,9 +61,11 @@ class WorkloadApi(Api):
         if applier == "client-side":
             text = orjson.dumps(manifest, option=orjson.OPT_SORT_KEYS).decode() + "\n"
             manifest = copy.deepcopy(manifest)
-            manifest["metadata"]["annotations"][LAST_APPLIED] = text
+            manifest["metadata"]["annotations"][well_known.LAST_APPLIED] = text
             if not is_first:
-                last = orjson.loads(self.workload["metadata"]["annotations"][LAST_APPLIED])
+                last = orjson.loads(
+                    self.workload["metadata"]["annotations"][well_known.LAST_APPLIED]
+                )
         if is_first:
             self._store.put(self.ref, self.defaulted(manifest, applier))
         elif change := three_way(last, manifest, self.workload):

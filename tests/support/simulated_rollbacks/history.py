@@ -4,7 +4,8 @@ import random
 from dataclasses import dataclass, field
 from typing import Any
 
-from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, DEADLINE, WINDOW
+from pybernetes.contracts.auto_rollback import DEADLINE, WINDOW
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 FAULTS = ("crashes", "hangs", "no image", "late image", "late Secret", "typo", "too big", "refused")
@@ -50,7 +51,7 @@ class History:
     """The seconds to wait, what happens then, and its argument. Release 0 runs before them."""
 
     def manifest(self, release: Release) -> Json:
-        annotations = {CHANGE_CAUSE: f"app:{release.number}", WINDOW: "3m"}
+        annotations = {well_known.CHANGE_CAUSE: f"app:{release.number}", WINDOW: "3m"}
         deadline = {"progressDeadlineSeconds": 120} if self.kind == "Deployment" else {}
         return {
             "apiVersion": "apps/v1",

@@ -7,8 +7,8 @@ from functools import partial
 
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.contracts import auto_rollback
-from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, ENABLED, ROLLED_BACK
-from pybernetes.machinery import conditions, errors
+from pybernetes.contracts.auto_rollback import ENABLED, ROLLED_BACK
+from pybernetes.machinery import conditions, errors, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.log import write_to
 from tests.support.loop import simulate
@@ -190,7 +190,7 @@ class Play:
             *self._list("apps", "replicasets"),
             *self._list("apps", "controllerrevisions"),
         ):
-            cause = each["metadata"]["annotations"].get(CHANGE_CAUSE)
+            cause = each["metadata"]["annotations"].get(well_known.CHANGE_CAUSE)
             if cause != (image := image_of(each)):
                 self.problems.append(f"the revision of {image} has the change cause {cause}")
 

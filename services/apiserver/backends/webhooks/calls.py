@@ -16,7 +16,7 @@ from dataclasses import replace
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import labels
+from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache, memoized
@@ -35,7 +35,6 @@ from .identity import Identity
 
 SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
 SLICES = Resource("discovery.k8s.io", "v1", "EndpointSlice", "endpointslices", namespaced=True)
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 CONTEXTS_BYTES_MAX = 8 << 20
 _CONTEXT_BYTES = 24 << 10
 _CONTEXT_BYTES_PER_CHAR = 4
@@ -182,7 +181,7 @@ def _context(identity: Identity, bundle: str) -> ssl.SSLContext:
 
 @memoized
 def _service_selector(name: str) -> labels.Selector:
-    return labels.parse(f"{SERVICE_NAME_LABEL}={name}")
+    return labels.parse(f"{well_known.SERVICE_NAME}={name}")
 
 
 def reason(error: Exception, address: str) -> str:

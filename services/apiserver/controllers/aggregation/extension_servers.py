@@ -13,14 +13,14 @@ from typing import Final
 import orjson
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery import labels
+from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
-from ...backends.webhooks.calls import JSON_TYPE, SERVICE_NAME_LABEL, SERVICES, SLICES
+from ...backends.webhooks.calls import JSON_TYPE, SERVICES, SLICES
 from ...backends.webhooks.identity import Identity
 from ...core import trees
 from ...core.aggregation import conditions, descriptions
@@ -154,7 +154,7 @@ class ExtensionServers:
         reference = trees.members(apiservice, "spec.service")
         namespace, name = reference["namespace"], reference["name"]
         service = self._caches.of(SERVICES).get(paths.key(SERVICES, namespace, name))
-        selection = Selection(namespace, by_labels=labels.from_map({SERVICE_NAME_LABEL: name}))
+        selection = Selection(namespace, by_labels=labels.from_map({well_known.SERVICE_NAME: name}))
         prefix = paths.collection(SLICES, namespace)
         slices = self._caches.of(SLICES).select(prefix, selection)
         return None if service is None else service.tree(), [each.tree() for each in slices]

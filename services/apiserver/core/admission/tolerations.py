@@ -7,12 +7,13 @@ extendedresourcetoleration}.
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..resources.requirements import is_extended
 
-NODE_FAILURE_TAINTS: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+NODE_FAILURE_TAINTS: Final = (well_known.NOT_READY, well_known.UNREACHABLE)
 _NO_EXECUTE: Final = "NoExecute"
 
 

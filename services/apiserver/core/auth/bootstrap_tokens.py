@@ -11,14 +11,13 @@ import re
 from datetime import datetime
 from typing import Final
 
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import timestamps, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 
 NAMESPACE: Final = "kube-system"
-TYPE: Final = "bootstrap.kubernetes.io/token"
 NAME_PREFIX: Final = "bootstrap-token-"
 USER_PREFIX: Final = "system:bootstrap:"
 GROUP: Final = "system:bootstrappers"
@@ -47,8 +46,8 @@ def verify(token: str, secret: Json, now: datetime) -> Bootstrapper | str:
     data = trees.members(secret, "data")
     if trees.text(secret, "metadata.deletionTimestamp"):
         return "is deleted and awaiting removal"
-    if trees.text(secret, "type") != TYPE:
-        return f"has invalid type, expected {TYPE}"
+    if trees.text(secret, "type") != well_known.BOOTSTRAP_TOKEN_SECRET:
+        return f"has invalid type, expected {well_known.BOOTSTRAP_TOKEN_SECRET}"
     if not hmac.compare_digest(_value(data, "token-secret"), token_secret.encode()):
         return "has invalid value for key token-secret"
     if _value(data, "token-id") != id_.encode():

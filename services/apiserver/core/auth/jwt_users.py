@@ -4,14 +4,13 @@ Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/o
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .jwt_settings import Expression, Issuer, Rule
-
-CREDENTIAL: Final = "authentication.kubernetes.io/credential-id"
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +117,7 @@ def _groups(issuer: Issuer, claims: Json) -> tuple[str, ...]:
 def _extra(issuer: Issuer, claims: Json) -> Mapping[str, tuple[str, ...]]:
     extra: dict[str, tuple[str, ...]] = {}
     if isinstance(claims.get("jti"), str) and claims["jti"]:
-        extra[CREDENTIAL] = (f"JTI={claims['jti']}",)
+        extra[well_known.CREDENTIAL_ID] = (f"JTI={claims['jti']}",)
     for key, expression in issuer.extra:
         description = "extra claim expression"
         if values := _texts(_value(expression, claims, description), description):

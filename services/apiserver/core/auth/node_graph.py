@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Iterable
 
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
-from ..resources.pod_annotations import MIRROR
 from . import pod_references
 from .pod_references import CLAIMS, SECRETS
 
@@ -77,7 +77,7 @@ class NodeGraph:
         if pod is None or not node:
             return
         # Nodes can create mirror pods, so those must not grant any access.
-        is_mirror = MIRROR in trees.annotations_of(pod)
+        is_mirror = well_known.MIRROR_POD in trees.annotations_of(pod)
         referenced_keys = () if is_mirror else _object_keys(namespace, pod_references.of_pod(pod))
         self._pods[namespace, name] = _Pod(node, referenced_keys)
         for key in referenced_keys:

@@ -8,12 +8,12 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import node_labels
 
 from .. import trees
-from ..resources.pod_annotations import MIRROR
 from . import pod_references
 from .pod_references import ACCOUNTS, CONFIG_MAPS, SECRETS
 
@@ -55,8 +55,11 @@ def pod(write: NodeWrite) -> str | None:
         operation = write.verb.upper()
         return f'unexpected operation "{operation}", {node} can only create and delete mirror pods'
     new = write.new or {}
-    if MIRROR not in trees.annotations_of(new):
-        return f'pod does not have "{MIRROR}" annotation, {node} can only create mirror pods'
+    if well_known.MIRROR_POD not in trees.annotations_of(new):
+        return (
+            f'pod does not have "{well_known.MIRROR_POD}" annotation, '
+            f"{node} can only create mirror pods"
+        )
     if trees.text(new, "spec.nodeName") != write.node:
         return f"{node} can only create pods with spec.nodeName set to itself"
     if (fault := _owner(write, trees.items(new, "metadata.ownerReferences"))) is not None:

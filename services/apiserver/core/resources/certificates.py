@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, ClassVar, Final
 
-from pybernetes.machinery import names, timestamps
+from pybernetes.machinery import names, timestamps, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -27,7 +27,6 @@ SIGNER_BYTES_MAX: Final = 571
 _DECISIONS: Final = ("Approved", "Denied")
 _FINAL: Final = (*_DECISIONS, "Failed")
 _REQUESTER_FIELDS: Final = ("username", "uid", "groups", "extra")
-_LEGACY_SIGNER: Final = "kubernetes.io/legacy-unknown"
 _USAGES: Final = (
     "any",
     "cert sign",
@@ -157,7 +156,7 @@ def _signer(field: str, name: str) -> Causes:
     if not name:
         yield checks.required(field)
         return
-    if name == _LEGACY_SIGNER:
+    if name == well_known.LEGACY_SIGNER:
         detail = "the legacy signerName is not allowed via this API version"
         yield checks.invalid(field, name, detail)
         return

@@ -5,7 +5,7 @@ import binascii
 import json
 from collections.abc import Iterable
 
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -20,7 +20,7 @@ BYTES_MAX = 1024 * 1024
 _FROZEN = "field is immutable when `immutable` is set"
 _SSH = "kubernetes.io/ssh-auth"
 _REQUIRED_KEYS: dict[str, tuple[str, ...]] = {
-    "kubernetes.io/tls": ("tls.crt", "tls.key"),
+    well_known.TLS_SECRET: ("tls.crt", "tls.key"),
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
     "kubernetes.io/dockercfg": (".dockercfg",),
     _SSH: ("ssh-privatekey",),
@@ -30,8 +30,6 @@ _JSON_KEYS = {
     for type_ in ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson")
 }
 _BASIC_AUTH = ("username", "password")
-_ACCOUNT_TOKEN = "kubernetes.io/service-account-token"
-_ACCOUNT_NAME = "kubernetes.io/service-account.name"
 
 
 class ConfigMaps(Strategy):
@@ -116,8 +114,10 @@ class Secrets(Strategy):
         for key in _JSON_KEYS.get(type_, ()):
             if key in data:
                 yield from _validate_json(f"data[{key}]", data[key])
-        if type_ == _ACCOUNT_TOKEN and not trees.annotations_of(obj).get(_ACCOUNT_NAME):
-            yield checks.required(f"metadata.annotations[{_ACCOUNT_NAME}]")
+        if type_ == well_known.SERVICE_ACCOUNT_SECRET and not trees.annotations_of(obj).get(
+            well_known.SERVICE_ACCOUNT_NAME
+        ):
+            yield checks.required(f"metadata.annotations[{well_known.SERVICE_ACCOUNT_NAME}]")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The type is immutable, and so is the data of an immutable Secret."""

@@ -6,7 +6,7 @@ Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -17,9 +17,7 @@ from ..tables import columns as cols
 from ..tables.columns import Column
 
 CONTROLLER_BYTES_MAX: Final = 250
-LEGACY_CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 
-_DEFAULT_CLASS: Final = "ingressclass.kubernetes.io/is-default-class"
 _PATH_TYPES: Final = ("Exact", "ImplementationSpecific", "Prefix")
 _INVALID_PATH_SEQUENCES: Final = ("//", "/./", "/../", "%2f", "%2F")
 _INVALID_PATH_SUFFIXES: Final = ("/..", "/.")
@@ -58,12 +56,12 @@ class Ingresses(Strategy):
     def validate_create(self, obj: Json) -> Causes:
         """Require the legacy class annotation to match ingressClassName if both are set."""
         old, new = (
-            trees.annotations_of(obj).get(LEGACY_CLASS_ANNOTATION),
+            trees.annotations_of(obj).get(well_known.INGRESS_CLASS),
             trees.at(obj, "spec.ingressClassName"),
         )
         if old is not None and new is not None and old != new:
             yield checks.invalid(
-                f"annotations.{LEGACY_CLASS_ANNOTATION}",
+                f"annotations.{well_known.INGRESS_CLASS}",
                 old,
                 "must match `ingressClassName` when both are specified",
             )
@@ -178,7 +176,11 @@ class IngressClasses(Strategy):
             "Name",
             lambda obj, now: (
                 trees.name_of(obj)
-                + (" (default)" if trees.annotations_of(obj).get(_DEFAULT_CLASS) == "true" else "")
+                + (
+                    " (default)"
+                    if trees.annotations_of(obj).get(well_known.DEFAULT_INGRESS_CLASS) == "true"
+                    else ""
+                )
             ),
             format="name",
             description="Name, and whether this is the default IngressClass.",

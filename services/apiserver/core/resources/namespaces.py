@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -14,7 +14,6 @@ from ..tables import columns as cols
 from . import rollbacks
 
 FINALIZER = "kubernetes"
-NAME_LABEL = "kubernetes.io/metadata.name"
 
 
 class Namespaces(Strategy):
@@ -32,7 +31,7 @@ class Namespaces(Strategy):
     def default(self, obj: Json) -> None:
         """Label the namespace with its name, so that label selectors can match it."""
         if name := trees.name_of(obj):
-            trees.ensure(trees.ensure(obj, "metadata"), "labels")[NAME_LABEL] = name
+            trees.ensure(trees.ensure(obj, "metadata"), "labels")[well_known.NAMESPACE_NAME] = name
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Active and add the namespace controller's finalizer."""

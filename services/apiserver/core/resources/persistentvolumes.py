@@ -8,7 +8,7 @@ import posixpath
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pybernetes.machinery import names, quantity, timestamps
+from pybernetes.machinery import names, quantity, timestamps, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -41,11 +41,11 @@ _POLICIES = ("Delete", "Recycle", "Retain")
 _ATTRIBUTES = "volumeAttributesClassName"
 _TRANSITION_TIME = "lastPhaseTransitionTime"
 _BETA_LABELS: Final[Mapping[str, str]] = {
-    "failure-domain.beta.kubernetes.io/zone": "topology.kubernetes.io/zone",
-    "failure-domain.beta.kubernetes.io/region": "topology.kubernetes.io/region",
-    "beta.kubernetes.io/os": "kubernetes.io/os",
-    "beta.kubernetes.io/arch": "kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type": "node.kubernetes.io/instance-type",
+    well_known.BETA_ZONE: well_known.ZONE,
+    well_known.BETA_REGION: well_known.REGION,
+    well_known.BETA_OS: well_known.OS,
+    well_known.BETA_ARCH: well_known.ARCH,
+    well_known.BETA_INSTANCE_TYPE: well_known.INSTANCE_TYPE,
 }
 
 

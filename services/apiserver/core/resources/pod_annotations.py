@@ -7,6 +7,7 @@ ValidatePodSpecificAnnotationUpdates, validateSeccompAnnotationsAndFields).
 import re
 from collections.abc import Iterator, Mapping
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -14,15 +15,11 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .security import CONTAINER_LISTS
 
-MIRROR = "kubernetes.io/config.mirror"
-"""Marks the mirror pod of a static pod."""
-SECCOMP_OF_POD = "seccomp.security.alpha.kubernetes.io/pod"
 SECCOMP = "container.seccomp.security.alpha.kubernetes.io/"
 """The seccomp annotation prefix, followed by a container name."""
 APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
 """The AppArmor annotation prefix, followed by a container name."""
 
-_COST = "controller.kubernetes.io/pod-deletion-cost"
 _COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")
 _COST_MAX = 2**31 - 1
 _LOCAL = "localhost/"
@@ -34,14 +31,18 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
     """Validate the annotations at `field` of a pod or pod template."""
     if not annotations:
         return
-    if MIRROR in annotations and not spec.get("nodeName"):
+    if well_known.MIRROR_POD in annotations and not spec.get("nodeName"):
         text = "must set spec.nodeName if mirror pod annotation is set"
-        yield checks.invalid(f"{field}[{MIRROR}]", annotations[MIRROR], text)
-    cost = annotations.get(_COST, "0")
+        yield checks.invalid(
+            f"{field}[{well_known.MIRROR_POD}]", annotations[well_known.MIRROR_POD], text
+        )
+    cost = annotations.get(well_known.DELETION_COST, "0")
     if not _COST_FORM.fullmatch(cost) or not -_COST_MAX - 1 <= int(cost) <= _COST_MAX:
-        yield checks.invalid(f"{field}[{_COST}]", cost, "must be a 32bit integer")
+        yield checks.invalid(
+            f"{field}[{well_known.DELETION_COST}]", cost, "must be a 32bit integer"
+        )
     for key, value in annotations.items():
-        if key == SECCOMP_OF_POD or key.startswith(SECCOMP):
+        if key == well_known.POD_SECCOMP or key.startswith(SECCOMP):
             if value.startswith(_LOCAL):
                 yield from checks.descending_path(f"{field}.{key}", value.removeprefix(_LOCAL))
             elif value not in (*_DEFAULTS, _UNCONFINED):
@@ -57,7 +58,7 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
 
 def has_profiles(annotations: Mapping[str, str]) -> bool:
     """Return whether any annotation may name a seccomp or AppArmor profile."""
-    return any(key.startswith((SECCOMP_OF_POD, SECCOMP, APP_ARMOR)) for key in annotations)
+    return any(key.startswith((well_known.POD_SECCOMP, SECCOMP, APP_ARMOR)) for key in annotations)
 
 
 def validate_annotations_match_fields(
@@ -67,10 +68,10 @@ def validate_annotations_match_fields(
     if not has_profiles(annotations):
         return
     context = trees.members(spec, "securityContext")
-    if SECCOMP_OF_POD in annotations:
+    if well_known.POD_SECCOMP in annotations:
         path = f"{field}.securityContext.seccompProfile"
         profile = trees.members(context, "seccompProfile")
-        yield from _check_match(annotations[SECCOMP_OF_POD], profile, path, "seccomp")
+        yield from _check_match(annotations[well_known.POD_SECCOMP], profile, path, "seccomp")
     for path, container in _containers(spec, field):
         container_context, name = (
             trees.members(container, "securityContext"),
@@ -100,7 +101,7 @@ def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -
             path = f"metadata.annotations[{key}]"
             if key.startswith(APP_ARMOR):
                 yield checks.forbidden(path, f"may not {verb} AppArmor annotations")
-            if key == MIRROR:
+            if key == well_known.MIRROR_POD:
                 yield checks.forbidden(path, f"may not {verb} mirror pod annotation")
 
 

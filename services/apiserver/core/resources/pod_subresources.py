@@ -5,13 +5,13 @@ ValidatePodResize) and pkg/registry/core/pod/strategy.go (dropNonEphemeralContai
 dropNonResizeUpdates).
 """
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..resource import keep
 from ..rules import checks
 from ..rules.checks import Causes
-from .pod_annotations import MIRROR
 
 _RESIZABLE = ("cpu", "memory")
 _LISTS = ("containers", "initContainers")
@@ -48,7 +48,7 @@ def keep_all_but_resources(new: Json, old: Json) -> None:
 
 def validate_ephemeral_update(new: Json, old: Json) -> Causes:
     """Validate an ephemeral containers update: containers may only be added."""
-    if MIRROR in trees.annotations_of(old):
+    if well_known.MIRROR_POD in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods do not support ephemeral containers")
         return
     by_name = {each.get("name"): each for each in trees.items(new, "spec.ephemeralContainers")}
@@ -62,7 +62,7 @@ def validate_ephemeral_update(new: Json, old: Json) -> Causes:
 
 def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
     """Validate a resize; `qos` is the new and the old QoS class."""
-    if MIRROR in trees.annotations_of(old):
+    if well_known.MIRROR_POD in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods cannot be resized")
         return
     if trees.text(old, "spec.os.name") == "windows":

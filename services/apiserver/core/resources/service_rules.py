@@ -8,7 +8,7 @@ registry.
 from collections.abc import Sequence
 from typing import Any
 
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -20,8 +20,6 @@ from .probes import validate_port_reference
 HEADLESS = "None"
 TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
-OLD_HINTS = "service.kubernetes.io/topology-aware-hints"
-HINTS = "service.kubernetes.io/topology-mode"
 
 _AFFINITIES = ("ClientIP", "None")
 _AFFINITY_TIMEOUT_MAX_S = 86_400
@@ -31,7 +29,6 @@ _FAMILY_POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
 _DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _ADDRESSES_MAX = 2
 _LOAD_BALANCER_ONLY = "may only be used when `type` is 'LoadBalancer'"
-_OLD_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _IMMUTABLE_ONCE_SET = "may not change once set"
 
 
@@ -60,10 +57,10 @@ def has_health_port(service: Json) -> bool:
 def validate_hints(service: Json) -> Causes:
     """Require the old and new topology annotations to agree if both are set."""
     annotations = trees.annotations_of(service)
-    old, new = annotations.get(OLD_HINTS), annotations.get(HINTS)
+    old, new = annotations.get(well_known.TOPOLOGY_HINTS), annotations.get(well_known.TOPOLOGY_MODE)
     if None not in (old, new) and old != new:
-        text = f"must match annotations[{OLD_HINTS}] when both are specified"
-        yield checks.invalid(f"metadata.annotations[{HINTS}]", new, text)
+        text = f"must match annotations[{well_known.TOPOLOGY_HINTS}] when both are specified"
+        yield checks.invalid(f"metadata.annotations[{well_known.TOPOLOGY_MODE}]", new, text)
 
 
 def validate_service(service: Json) -> Causes:
@@ -274,9 +271,9 @@ def _validate_port_numbers(spec: Json, kind: str) -> Causes:
 def _validate_ranges(service: Json, kind: str) -> Causes:
     field = "spec.LoadBalancerSourceRanges"
     source_ranges = trees.items(service, "spec.loadBalancerSourceRanges")
-    annotation = trees.annotations_of(service).get(_OLD_RANGES)
+    annotation = trees.annotations_of(service).get(well_known.SOURCE_RANGES)
     if not source_ranges and annotation is not None:
-        field = f"metadata.annotations[{_OLD_RANGES}]"
+        field = f"metadata.annotations[{well_known.SOURCE_RANGES}]"
     elif not source_ranges:
         return
     if kind != "LoadBalancer":

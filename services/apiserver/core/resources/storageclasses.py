@@ -6,7 +6,7 @@ Source: Kubernetes pkg/registry/storage, pkg/apis/storage/validation.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -21,8 +21,8 @@ PARAMETERS_BYTES_MAX: Final = 256 * 1024
 
 _BINDING_MODES: Final = ("Immediate", "WaitForFirstConsumer")
 _DEFAULT_CLASS: Final = (
-    "storageclass.kubernetes.io/is-default-class",
-    "storageclass.beta.kubernetes.io/is-default-class",
+    well_known.DEFAULT_STORAGE_CLASS,
+    well_known.BETA_DEFAULT_STORAGE_CLASS,
 )
 _RECLAIM_POLICIES: Final = ("Delete", "Retain")
 

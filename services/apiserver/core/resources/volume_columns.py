@@ -5,12 +5,12 @@ Source: Kubernetes pkg/printers/internalversion/printers.go.
 
 from collections.abc import Iterable
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..tables import columns as cols
 
-BETA_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 _MODES = {
     "ReadWriteOnce": "RWO",
     "ReadOnlyMany": "ROX",
@@ -32,7 +32,7 @@ def _phase(obj: Json) -> str:
 
 
 def _class(obj: Json) -> str:
-    old = trees.annotations_of(obj).get(BETA_CLASS_ANNOTATION)
+    old = trees.annotations_of(obj).get(well_known.BETA_STORAGE_CLASS)
     return old or trees.text(obj, "spec.storageClassName")
 
 

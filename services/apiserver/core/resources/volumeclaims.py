@@ -6,7 +6,7 @@ pkg/apis/core/validation/validation.go (ValidatePersistentVolumeClaimSpec).
 
 from typing import Any
 
-from pybernetes.machinery import names, quantity
+from pybernetes.machinery import names, quantity, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -15,7 +15,6 @@ from ..rules import checks, diffs
 from ..rules.checks import Causes
 from . import volume_columns
 from .requirements import is_native
-from .volume_columns import BETA_CLASS_ANNOTATION
 
 ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
 VOLUME_MODES = ("Block", "Filesystem")
@@ -193,15 +192,15 @@ def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
     An allowed change is removed from `after`, so that it compares equal to `before`.
     """
     new_annotation, old_annotation = (
-        trees.annotations_of(new).get(BETA_CLASS_ANNOTATION),
-        trees.annotations_of(old).get(BETA_CLASS_ANNOTATION),
+        trees.annotations_of(new).get(well_known.BETA_STORAGE_CLASS),
+        trees.annotations_of(old).get(well_known.BETA_STORAGE_CLASS),
     )
     class_name = after.get("storageClassName")
     is_newly_set = class_name is not None and before.get("storageClassName") is None
     if not (
         is_newly_set and old_annotation == class_name and new_annotation in (None, old_annotation)
     ):
-        path = f"metadata.annotations.{BETA_CLASS_ANNOTATION}"
+        path = f"metadata.annotations.{well_known.BETA_STORAGE_CLASS}"
         yield from checks.immutable(path, new_annotation or "", old_annotation or "")
     if is_newly_set and old_annotation in (None, class_name):
         after.pop("storageClassName")

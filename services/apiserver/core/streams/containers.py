@@ -3,12 +3,12 @@
 Source: Kubernetes pkg/registry/core/pod/strategy.go (validateContainer, streamLocation).
 """
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json
 
 from .. import trees
 
-DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 
@@ -20,7 +20,7 @@ def choose(pod: Json, requested: str) -> str:
     name = trees.name_of(pod)
     regular, init, ephemeral = (names(pod, each) for each in LISTS)
     if not requested:
-        requested = trees.annotations_of(pod).get(DEFAULT_CONTAINER, "")
+        requested = trees.annotations_of(pod).get(well_known.DEFAULT_CONTAINER, "")
         if requested not in regular:
             requested = ""
     if not requested:

@@ -9,13 +9,12 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
 from ..custom import formats
-from ..resources import ingresses, rollbacks, volume_columns, volumeclaims
-from ..resources.service_rules import HINTS, OLD_HINTS
+from ..resources import rollbacks, volumeclaims
 from ..rules import ips
 from . import pod_warnings
 
@@ -140,9 +139,9 @@ def _stateful_set(obj: Json) -> Warnings:
 
 
 def _ingress(obj: Json) -> Warnings:
-    if ingresses.LEGACY_CLASS_ANNOTATION in trees.annotations_of(obj):
+    if well_known.INGRESS_CLASS in trees.annotations_of(obj):
         yield (
-            f'annotation "{ingresses.LEGACY_CLASS_ANNOTATION}" is deprecated, '
+            f'annotation "{well_known.INGRESS_CLASS}" is deprecated, '
             "please use 'spec.ingressClassName' instead"
         )
 
@@ -171,9 +170,9 @@ def _pvc(obj: Json) -> Warnings:
 
 
 def _storage_class(obj: Json) -> Warnings:
-    if volume_columns.BETA_CLASS_ANNOTATION in trees.annotations_of(obj):
+    if well_known.BETA_STORAGE_CLASS in trees.annotations_of(obj):
         yield (
-            f"metadata.annotations[{volume_columns.BETA_CLASS_ANNOTATION}]: deprecated since v1.8; "
+            f"metadata.annotations[{well_known.BETA_STORAGE_CLASS}]: deprecated since v1.8; "
             'use "storageClassName" attribute instead'
         )
 
@@ -192,8 +191,9 @@ def _service(obj: Json) -> Warnings:
     spec = trees.members(obj, "spec")
     addresses, kind = trees.items(spec, "clusterIPs"), spec.get("type")
     is_headless = addresses == ["None"]
-    if OLD_HINTS in trees.annotations_of(obj):
-        yield f"annotation {OLD_HINTS} is deprecated, please use {HINTS} instead"
+    if well_known.TOPOLOGY_HINTS in trees.annotations_of(obj):
+        old, new = well_known.TOPOLOGY_HINTS, well_known.TOPOLOGY_MODE
+        yield f"annotation {old} is deprecated, please use {new} instead"
     for key in ("externalIPs",) if is_headless else ("clusterIPs", "externalIPs"):
         for path, address in trees.indexed(spec, key, "spec."):
             yield from ips.warnings(path, address)
@@ -247,7 +247,7 @@ def _network_policy(obj: Json) -> Warnings:
 
 def _secret(obj: Json) -> Warnings:
     """Differs: only the presence of PEM is checked, not whether the key fits the certificate."""
-    if obj.get("type") != "kubernetes.io/tls":
+    if obj.get("type") != well_known.TLS_SECRET:
         return
     for key, label in (("tls.crt", "certificate"), ("tls.key", "key")):
         if b"-----BEGIN " not in base64.b64decode(trees.members(obj, "data").get(key) or ""):

@@ -6,11 +6,11 @@ Source: Kubernetes pkg/api/pod/warnings.go and pkg/api/node/util.go.
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from pybernetes.machinery import names, quantity
+from pybernetes.machinery import names, quantity, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resources.pod_annotations import APP_ARMOR, SECCOMP, SECCOMP_OF_POD, has_profiles
+from ..resources.pod_annotations import APP_ARMOR, SECCOMP, has_profiles
 from ..resources.scheduling import PREFERRED, REQUIRED
 from ..resources.security import CONTAINER_LISTS
 from ..rules import ips
@@ -22,22 +22,18 @@ NO_SCTP: Final = "SCTP is not supported; this port will receive no traffic"
 Warnings = Iterator[str]
 
 NODE_LABELS: Final = {
-    "beta.kubernetes.io/arch": 'deprecated since v1.14; use "kubernetes.io/arch" instead',
-    "beta.kubernetes.io/os": 'deprecated since v1.14; use "kubernetes.io/os" instead',
-    "failure-domain.beta.kubernetes.io/region": (
-        'deprecated since v1.17; use "topology.kubernetes.io/region" instead'
-    ),
-    "failure-domain.beta.kubernetes.io/zone": (
-        'deprecated since v1.17; use "topology.kubernetes.io/zone" instead'
-    ),
-    "beta.kubernetes.io/instance-type": (
-        'deprecated since v1.17; use "node.kubernetes.io/instance-type" instead'
+    well_known.BETA_ARCH: f'deprecated since v1.14; use "{well_known.ARCH}" instead',
+    well_known.BETA_OS: f'deprecated since v1.14; use "{well_known.OS}" instead',
+    well_known.BETA_REGION: f'deprecated since v1.17; use "{well_known.REGION}" instead',
+    well_known.BETA_ZONE: f'deprecated since v1.17; use "{well_known.ZONE}" instead',
+    well_known.BETA_INSTANCE_TYPE: (
+        f'deprecated since v1.17; use "{well_known.INSTANCE_TYPE}" instead'
     ),
     "app.kubernetes.io/created-by": "deprecated since v1.9",
     "scheduler.alpha.kubernetes.io/preferAvoidPods": (
         "deprecated since v1.22; use Taints and Tolerations instead"
     ),
-    "node-role.kubernetes.io/master": 'use "node-role.kubernetes.io/control-plane" instead',
+    well_known.MASTER_ROLE: f'use "{well_known.CONTROL_PLANE_ROLE}" instead',
 }
 _ANNOTATIONS: Final = {
     "scheduler.alpha.kubernetes.io/critical-pod": (
@@ -179,8 +175,8 @@ def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings
     """Warn about deprecated seccomp and AppArmor annotations whose fields are unset."""
     path, seccomp = f"{base}metadata.annotations", "securityContext.seccompProfile"
     non_functional = 'non-functional in v1.27+; use the "seccompProfile" field instead'
-    if SECCOMP_OF_POD in annotations and trees.at(spec, seccomp) is None:
-        yield f"{path}[{SECCOMP_OF_POD}]: {non_functional}"
+    if well_known.POD_SECCOMP in annotations and trees.at(spec, seccomp) is None:
+        yield f"{path}[{well_known.POD_SECCOMP}]: {non_functional}"
     for container in (
         each for list_name in CONTAINER_LISTS for each in trees.items(spec, list_name)
     ):

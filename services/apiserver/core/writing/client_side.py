@@ -9,6 +9,7 @@ lastapplied{manager,updater}.go.
 import json
 from typing import Final
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import apply, fieldsets
 from pybernetes.schema.managed import Conflict
@@ -19,7 +20,6 @@ from .. import trees
 from .meta import ANNOTATIONS_BYTES_MAX
 
 MANAGER: Final = "kubectl"
-LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 _ESCAPED: Final = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
 """The characters that Go's JSON encoder escapes."""
@@ -28,7 +28,7 @@ _ESCAPED: Final = {ord(character): f"\\u{ord(character):04x}" for character in "
 def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> list[Conflict]:
     """Drop the conflicts on fields that still have their last-applied values."""
     try:
-        last = json.loads(trees.annotations_of(live).get(LAST_APPLIED) or "")
+        last = json.loads(trees.annotations_of(live).get(well_known.LAST_APPLIED) or "")
         if last.get("apiVersion") != live.get("apiVersion"):
             return conflicts
         shape = of_type(type_)
@@ -43,14 +43,14 @@ def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> l
 def with_last_applied(tree: Json, config: Json) -> Json:
     """Update the last-applied annotation to `config`, if the object has one."""
     annotations = trees.annotations_of(tree)
-    if not annotations.get(LAST_APPLIED):
+    if not annotations.get(well_known.LAST_APPLIED):
         return tree
     metadata = trees.members(config, "metadata")
     if isinstance(metadata.get("annotations"), dict):
-        other_annotations = trees.without(metadata["annotations"], LAST_APPLIED)
+        other_annotations = trees.without(metadata["annotations"], well_known.LAST_APPLIED)
         config = {**config, "metadata": {**metadata, "annotations": other_annotations}}
     text = json.dumps(config, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
-    annotations = {**annotations, LAST_APPLIED: text.translate(_ESCAPED) + "\n"}
+    annotations = {**annotations, well_known.LAST_APPLIED: text.translate(_ESCAPED) + "\n"}
     if trees.bytes_of(annotations) > ANNOTATIONS_BYTES_MAX:
-        del annotations[LAST_APPLIED]
+        del annotations[well_known.LAST_APPLIED]
     return {**tree, "metadata": {**tree["metadata"], "annotations": annotations}}

@@ -7,6 +7,7 @@ import json
 from contextlib import suppress
 from typing import Any, Final
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import apply, entries, fieldsets
 from pybernetes.schema.entries import APPLY, UPDATE, Manager, Managers, Owned
@@ -16,7 +17,7 @@ from pybernetes.schema.shapes import ATOMIC, Shape, members, of_type, steps
 from pybernetes.schema.types import Type
 
 from .. import trees
-from .client_side import LAST_APPLIED, with_last_applied
+from .client_side import with_last_applied
 
 _TEMPLATE: Final = "f:spec.f:template"
 _ORDER: Final = "$setElementOrder/"
@@ -102,15 +103,15 @@ def _managers(obj: Json) -> Managers:
 
 def _update_last_applied(shape: Shape, new: Json, old: Json) -> None:
     """Make client-side apply see the restored template as what it applied last."""
-    last = json.loads(trees.annotations_of(new)[LAST_APPLIED])
+    last = json.loads(trees.annotations_of(new)[well_known.LAST_APPLIED])
     added = apply.compare(shape, without_managers(new), without_managers(old)).removed
     applied = _only(shape, new, fieldsets.union(apply.fields_of(shape, last), added))
     last["spec"]["template"] = applied["spec"]["template"]
     last["metadata"]["annotations"] = trees.annotations_of(applied)
     annotations = trees.annotations_of(with_last_applied(new, last))
-    if LAST_APPLIED in annotations:
+    if well_known.LAST_APPLIED in annotations:
         # Without kubectl's newline, applying the same template is still a write that we see.
-        annotations[LAST_APPLIED] = annotations[LAST_APPLIED].rstrip()
+        annotations[well_known.LAST_APPLIED] = annotations[well_known.LAST_APPLIED].rstrip()
     new["metadata"]["annotations"] = annotations
 
 

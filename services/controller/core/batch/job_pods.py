@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from pybernetes.api.batch_v1 import Job, JobSpec
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.meta_v1 import OwnerReference
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .. import pods
@@ -18,7 +19,6 @@ from . import policies
 TRACKING = "batch.kubernetes.io/job-tracking"
 """The finalizer that keeps a pod until its Job has counted it."""
 
-INDEX = "batch.kubernetes.io/job-completion-index"
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"
 _VARIABLE = "JOB_COMPLETION_INDEX"
@@ -68,7 +68,7 @@ def is_indexed(spec: JobSpec) -> bool:
 
 def index_of(pod: Pod) -> int | None:
     """Return the pod's completion index."""
-    text = pod.metadata.annotations.get(INDEX, "")
+    text = pod.metadata.annotations.get(well_known.COMPLETION_INDEX, "")
     return int(text) if text.isdecimal() else None
 
 
@@ -90,7 +90,7 @@ def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> 
     spec = tree_of(template.spec)
     prefix = f"{name}-"
     if index is not None:
-        labels[INDEX] = annotations[INDEX] = str(index)
+        labels[well_known.COMPLETION_INDEX] = annotations[well_known.COMPLETION_INDEX] = str(index)
         suffix = f"-{index}-"
         prefix = f"{name[: _GENERATED_PREFIX_MAX - len(suffix)]}{suffix}"
         spec["hostname"] = f"{name}-{index}"
@@ -116,7 +116,7 @@ def _with_index_env(container: Json) -> Json:
     variables = container.get("env") or []
     if any(each["name"] == _VARIABLE for each in variables):
         return container
-    source = {"fieldRef": {"fieldPath": f"metadata.labels['{INDEX}']"}}
+    source = {"fieldRef": {"fieldPath": f"metadata.labels['{well_known.COMPLETION_INDEX}']"}}
     return {**container, "env": [*variables, {"name": _VARIABLE, "valueFrom": source}]}
 
 

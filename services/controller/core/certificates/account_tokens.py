@@ -10,13 +10,12 @@ from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Secret, ServiceAccount
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Delete, Patch, tree_of
 
-TYPE = "kubernetes.io/service-account-token"
-NAME = "kubernetes.io/service-account.name"
 UID = "kubernetes.io/service-account.uid"
 LIFETIME_S = 1 << 32
 """The token lifetime: 136 years."""
@@ -62,7 +61,10 @@ def reconcile(observed: Observation) -> Iterator[Action]:
     data = {key: _encoded(text) for key, text in _desired_data(observed).items()}
     changed = {key: text for key, text in data.items() if secret.data.get(key) != text}
     if changed:
-        annotations = {NAME: account.metadata.name, UID: account.metadata.uid}
+        annotations = {
+            well_known.SERVICE_ACCOUNT_NAME: account.metadata.name,
+            UID: account.metadata.uid,
+        }
         change: Json = {"data": changed, "metadata": {"annotations": annotations}}
         yield Patch(secret, change)
 

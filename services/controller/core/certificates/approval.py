@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.contracts import signers
 from pybernetes.formats.certificate_subjects import subject_in
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import timestamps, well_known
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Patch, RecheckAt, tree_of
@@ -44,7 +44,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if not observed.permission:
         yield RecheckAt(observed.now + RECHECK_AFTER)
         return
-    is_serving = observed.request.spec.signer_name == requests.NODE_SERVING
+    is_serving = observed.request.spec.signer_name == well_known.KUBELET_SERVING_SIGNER
     decision = {
         "type": "Approved",
         "status": "True",
@@ -59,9 +59,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 def is_pending(request: CertificateSigningRequest) -> bool:
     """Whether the CSR is pending and has a signer that this controller approves for."""
     signer, annotations = request.spec.signer_name, request.metadata.annotations
-    is_renewal = signer == requests.NODE_SERVING and signers.PREVIOUS_CERTIFICATE in annotations
+    is_renewal = (
+        signer == well_known.KUBELET_SERVING_SIGNER and signers.PREVIOUS_CERTIFICATE in annotations
+    )
     return (
-        (is_renewal or signer in (requests.NODE_CLIENT, signers.PROXY_SIGNER))
+        (is_renewal or signer in (well_known.KUBELET_CLIENT_SIGNER, signers.PROXY_SIGNER))
         and not request.status.certificate
         and not any(requests.condition(request, type_) for type_ in ("Approved", "Denied"))
     )
@@ -77,11 +79,11 @@ def sufficient_permissions(request: CertificateSigningRequest, ca: bytes = b"") 
     if requests.validation_error(signer, names, request.spec.usages):
         return ()
     is_own = request.spec.username == names.common_name
-    if signer == requests.NODE_CLIENT:
+    if signer == well_known.KUBELET_CLIENT_SIGNER:
         return ("selfnodeclient", "nodeclient") if is_own else ("nodeclient",)
     if signer == signers.PROXY_SIGNER and is_own:
         return (signers.PROXY_RENEWAL,)
-    if signer == requests.NODE_SERVING and is_own and _was_issued_before(request, ca):
+    if signer == well_known.KUBELET_SERVING_SIGNER and is_own and _was_issued_before(request, ca):
         return ("selfnodeclient",)
     return ()
 

@@ -19,7 +19,6 @@ from pybernetes.primitives.dataclass import dataclass
 from ..actions import Action, Delete, Patch, RecheckAt
 
 NAMESPACE = "kube-system"
-TYPE = "bootstrap.kubernetes.io/token"
 INFO_NAMESPACE, INFO = "kube-public", "cluster-info"
 KUBECONFIG = "kubeconfig"
 SIGNATURE = "jws-kubeconfig-"

@@ -13,6 +13,7 @@ from pybernetes.api.certificates_v1 import (
 )
 from pybernetes.contracts import signers
 from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 
 if TYPE_CHECKING:
@@ -20,11 +21,13 @@ if TYPE_CHECKING:
     from cryptography.x509 import CertificateSigningRequest as X509Request
     from cryptography.x509 import SubjectAlternativeName
 
-API_CLIENT = "kubernetes.io/kube-apiserver-client"
-NODE_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
-NODE_SERVING = "kubernetes.io/kubelet-serving"
-LEGACY = "kubernetes.io/legacy-unknown"
-SIGNERS = (API_CLIENT, NODE_CLIENT, NODE_SERVING, LEGACY, signers.PROXY_SIGNER)
+SIGNERS = (
+    well_known.CLIENT_SIGNER,
+    well_known.KUBELET_CLIENT_SIGNER,
+    well_known.KUBELET_SERVING_SIGNER,
+    well_known.LEGACY_SIGNER,
+    signers.PROXY_SIGNER,
+)
 """The signer names for which the cluster CA signs."""
 
 _NODES = ("system:nodes",)
@@ -86,11 +89,11 @@ def subject_alt_names(csr: "X509Request") -> "SubjectAlternativeName | None":
 
 def validation_error(signer: str, names: Names, usages: Sequence[str]) -> str:
     """Return why the signer rejects these names or usages; empty if they are valid."""
-    if signer == API_CLIENT:
+    if signer == well_known.CLIENT_SIGNER:
         return _client_error(usages)
-    if signer == NODE_CLIENT:
+    if signer == well_known.KUBELET_CLIENT_SIGNER:
         return _node_error(names, usages, is_server=False)
-    if signer == NODE_SERVING:
+    if signer == well_known.KUBELET_SERVING_SIGNER:
         return _node_error(names, usages, is_server=True)
     if signer == signers.PROXY_SIGNER:
         return _proxy_error(names, usages)

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from datetime import date, datetime, timedelta
 
 from pybernetes.api.core_v1 import Secret
+from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Delete, Patch, RecheckAt
@@ -17,8 +18,6 @@ from ..actions import Action, Delete, Patch, RecheckAt
 UNUSED = timedelta(days=365)
 """The clean-up period for unused tokens. Source: --legacy-service-account-token-clean-up-period."""
 CHECK_AFTER = timedelta(days=1)
-LAST_USED = "kubernetes.io/legacy-token-last-used"
-INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +47,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if observed.is_mounted or _last_use(observed) >= cutoff:
         yield RecheckAt(observed.now + CHECK_AFTER)
         return
-    invalid_since = _day(meta.labels.get(INVALID_SINCE))
+    invalid_since = _day(meta.labels.get(well_known.TOKEN_INVALID_SINCE))
     if invalid_since is None:
-        yield Patch(observed.secret, {"metadata": {"labels": {INVALID_SINCE: str(today)}}})
+        yield Patch(
+            observed.secret, {"metadata": {"labels": {well_known.TOKEN_INVALID_SINCE: str(today)}}}
+        )
     elif invalid_since < cutoff:
         yield Delete(observed.secret, is_versioned=True)
         return
@@ -64,8 +65,8 @@ def _last_use(observed: Observed) -> date:
     days = [observed.tracked_since + timedelta(days=1)]
     if meta.creation_timestamp is not None:
         days.append(meta.creation_timestamp.date())
-    if LAST_USED in meta.labels:  # an unparseable date counts as recent use
-        days.append(_day(meta.labels[LAST_USED]) or date.max)
+    if well_known.TOKEN_LAST_USED in meta.labels:  # an unparseable date counts as recent use
+        days.append(_day(meta.labels[well_known.TOKEN_LAST_USED]) or date.max)
     return max(days)
 
 

@@ -7,14 +7,12 @@ from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Delete, Patch, tree_of
-
-FINALIZER = "resource.kubernetes.io/delete-protection"
-"""Added on allocation, so that a ResourceClaim is not deleted while it holds devices."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +38,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     """Drop stale reservations, deallocate unused devices, then remove the finalizer."""
     claim, status = observed.claim, observed.claim.status
     is_deleted = claim.metadata.deletion_timestamp is not None
-    has_finalizer = FINALIZER in claim.metadata.finalizers
+    has_finalizer = well_known.DRA_FINALIZER in claim.metadata.finalizers
     remaining = [
         consumer for consumer in status.reserved_for if consumer.uid not in observed.stale_consumers
     ]
@@ -62,7 +60,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         and not remaining
         and (is_deleted or observed.was_deallocated)
     ):
-        others = [each for each in claim.metadata.finalizers if each != FINALIZER]
+        others = [each for each in claim.metadata.finalizers if each != well_known.DRA_FINALIZER]
         yield Patch(claim, {"metadata": {"finalizers": others or None}})
     if observed.is_obsolete and not remaining and not is_deleted:
         yield Delete(claim)

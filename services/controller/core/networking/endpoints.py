@@ -14,6 +14,7 @@ from pybernetes.api.core_v1 import (
     Pod,
     Service,
 )
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -29,11 +30,9 @@ Source: maxCapacity.
 """
 
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
-MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 MANAGER = "endpoint-controller"
 LEADER = "control-plane.alpha.kubernetes.io/leader"
 """Marks Endpoints that are used as a leader election lock."""
-HEADLESS = "service.kubernetes.io/headless"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +54,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if service is None:
         if existing is None or LEADER in existing.metadata.annotations:
             return
-        if observed.was_service_deleted or existing.metadata.labels.get(MANAGED_BY) == MANAGER:
+        if (
+            observed.was_service_deleted
+            or existing.metadata.labels.get(well_known.ENDPOINTS_MANAGED_BY) == MANAGER
+        ):
             yield Delete(existing)
         return
     if (
@@ -165,8 +167,10 @@ def _ip(address: EndpointAddress) -> str:
 
 
 def _labels(service: Service) -> dict[str, str]:
-    managed_labels = {MANAGED_BY: MANAGER}
+    managed_labels = {well_known.ENDPOINTS_MANAGED_BY: MANAGER}
     if membership.is_headless(service):
-        managed_labels[HEADLESS] = ""
-    inherited = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
+        managed_labels[well_known.HEADLESS] = ""
+    inherited = {
+        key: value for key, value in service.metadata.labels.items() if key != well_known.HEADLESS
+    }
     return inherited | managed_labels

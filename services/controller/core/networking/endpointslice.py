@@ -18,7 +18,7 @@ from pybernetes.api.discovery_v1 import (
     EndpointSlice,
 )
 from pybernetes.contracts.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import timestamps, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -31,10 +31,8 @@ from .membership import Port, Ports
 ENDPOINTS_MAX = 100
 """Maximum endpoints per EndpointSlice. Source: --max-endpoints-per-slice."""
 
-SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 MANAGER = "endpointslice-controller.k8s.io"
-HEADLESS = "service.kubernetes.io/headless"
 
 Group = tuple[str, Ports]
 """The address family and ports, which all endpoints of a slice share."""
@@ -197,10 +195,12 @@ def _slice(service: Service, group: Group, endpoints: list[Endpoint]) -> Json:
 
 
 def _labels(service: Service) -> dict[str, str]:
-    managed_labels = {SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
+    managed_labels = {well_known.SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
     if membership.is_headless(service):
-        managed_labels[HEADLESS] = ""
-    inherited = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
+        managed_labels[well_known.HEADLESS] = ""
+    inherited = {
+        key: value for key, value in service.metadata.labels.items() if key != well_known.HEADLESS
+    }
     return inherited | managed_labels
 
 

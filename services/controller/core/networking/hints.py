@@ -12,14 +12,13 @@ import msgspec
 
 from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointHints, ForNode, ForZone
-from pybernetes.machinery import quantity
-from pybernetes.rules.node_labels import ZONE
+from pybernetes.machinery import quantity, well_known
 
 MODE_ANNOTATIONS = (
-    "service.kubernetes.io/topology-aware-hints",
-    "service.kubernetes.io/topology-mode",
+    well_known.TOPOLOGY_HINTS,
+    well_known.TOPOLOGY_MODE,
 )
-CONTROL_PLANE_LABELS = {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
+CONTROL_PLANE_LABELS = {well_known.CONTROL_PLANE_ROLE, well_known.MASTER_ROLE}
 OVERLOAD_MAX = 1.2
 """No hints if an endpoint would get more than this many times its even share of the traffic."""
 
@@ -38,7 +37,7 @@ def capacity(node: Node | None) -> tuple[str, int] | None:
     if not any(each.type == "Ready" and each.status == "True" for each in node.status.conditions):
         return None
     cpu = quantity.milli(node.status.allocatable.get("cpu", "0"))
-    return node.metadata.labels.get(ZONE, ""), cpu
+    return node.metadata.labels.get(well_known.ZONE, ""), cpu
 
 
 def zone_shares(nodes: Iterable[Node]) -> dict[str, float]:

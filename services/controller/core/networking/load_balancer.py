@@ -11,12 +11,12 @@ from ipaddress import IPv4Address, IPv4Network
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import IPAddress
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, Delete, Patch, RecordEvent, WriteEvents
 
-MANAGED_BY = "ipaddress.kubernetes.io/managed-by"
 MANAGER = "load-balancer.pybernetes.io"
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 FAILED = "SyncLoadBalancerFailed"
@@ -77,7 +77,7 @@ def is_managed(service: Service) -> bool:
 def owner_of(address: IPAddress) -> tuple[str, ...]:
     """Return namespace/name of the Service for which we reserved an address, if we did."""
     parent = address.spec.parent_ref
-    if parent is None or address.metadata.labels.get(MANAGED_BY) != MANAGER:
+    if parent is None or address.metadata.labels.get(well_known.IP_MANAGED_BY) != MANAGER:
         return ()
     return (f"{parent.namespace}/{parent.name}",)
 
@@ -136,7 +136,7 @@ def _host_range(pool: IPv4Network) -> range:
 
 
 def _reserve(service: Service, address: str) -> Create:
-    labels = {"ipaddress.kubernetes.io/ip-family": "IPv4", MANAGED_BY: MANAGER}
+    labels = {well_known.IP_FAMILY: "IPv4", well_known.IP_MANAGED_BY: MANAGER}
     meta = service.metadata
     parent = {"resource": "services", "namespace": meta.namespace, "name": meta.name}
     tree = {"metadata": {"name": address, "labels": labels}, "spec": {"parentRef": parent}}

@@ -10,23 +10,21 @@ from collections.abc import Iterator
 from pybernetes.api.core_v1 import EndpointAddress, Endpoints, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions, EndpointSlice
 from pybernetes.contracts.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, Delete, Patch, RecordEvent, labels_patch, tree_of
 from ..ownership import controller_reference
 from .endpoints import LEADER
-from .endpointslice import MANAGED_BY, SERVICE_NAME, Group, group_of, port_tree
+from .endpointslice import MANAGED_BY, Group, group_of, port_tree
 from .membership import Port, Ports
 
 ADDRESSES_MAX = 1_000
 """Maximum addresses mirrored per subset. Source: --mirroring-max-endpoints-per-subset."""
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"
-SKIP = "endpointslice.kubernetes.io/skip-mirror"
-_NOT_COPIED = frozenset(
-    {LAST_CHANGE_TRIGGER_TIME, "kubectl.kubernetes.io/last-applied-configuration"}
-)
+_NOT_COPIED = frozenset({LAST_CHANGE_TRIGGER_TIME, well_known.LAST_APPLIED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +71,7 @@ def _is_mirrored(service: Service | None, source: Endpoints) -> bool:
     opted out.
     """
     meta = source.metadata
-    if meta.deletion_timestamp is not None or meta.labels.get(SKIP) == "true":
+    if meta.deletion_timestamp is not None or meta.labels.get(well_known.SKIP_MIRROR) == "true":
         return False
     return LEADER not in meta.annotations and service is not None and not service.spec.selector
 
@@ -118,7 +116,7 @@ def _sync_slice(
 ) -> Iterator[Action]:
     """Create or update the EndpointSlice of one group."""
     meta = source.metadata
-    labels = {**meta.labels, SERVICE_NAME: meta.name, MANAGED_BY: MANAGER}
+    labels = {**meta.labels, well_known.SERVICE_NAME: meta.name, MANAGED_BY: MANAGER}
     annotations = {key: text for key, text in meta.annotations.items() if key not in _NOT_COPIED}
     trees = [tree_of(endpoint) for endpoint in endpoints]
     if mirror is None:

@@ -11,25 +11,29 @@ from datetime import UTC, datetime, timedelta
 import msgspec
 
 from pybernetes.api.core_v1 import Node, NodeCondition, Pod, Taint
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of
 
-NOT_READY = "node.kubernetes.io/not-ready"
-UNREACHABLE = "node.kubernetes.io/unreachable"
-
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
 _REPORTED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 _CONDITION_TAINTS = {
-    "MemoryPressure": "node.kubernetes.io/memory-pressure",
-    "DiskPressure": "node.kubernetes.io/disk-pressure",
-    "PIDPressure": "node.kubernetes.io/pid-pressure",
-    "NetworkUnavailable": "node.kubernetes.io/network-unavailable",
+    "MemoryPressure": well_known.MEMORY_PRESSURE,
+    "DiskPressure": well_known.DISK_PRESSURE,
+    "PIDPressure": well_known.PID_PRESSURE,
+    "NetworkUnavailable": well_known.NETWORK_UNAVAILABLE,
 }
-_UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
-_MANAGED_TAINTS = frozenset({NOT_READY, UNREACHABLE, _UNSCHEDULABLE, *_CONDITION_TAINTS.values()})
+_MANAGED_TAINTS = frozenset(
+    {
+        well_known.NOT_READY,
+        well_known.UNREACHABLE,
+        well_known.UNSCHEDULABLE,
+        *_CONDITION_TAINTS.values(),
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +102,10 @@ def _evicts_at(observed: Observed) -> datetime | None:
     if observed.any_ready_since is None:
         return None
     taints = observed.node.spec.taints
-    if any(each.effect == "NoExecute" and each.key in (NOT_READY, UNREACHABLE) for each in taints):
+    if any(
+        each.effect == "NoExecute" and each.key in (well_known.NOT_READY, well_known.UNREACHABLE)
+        for each in taints
+    ):
         return observed.now  # a restart of the controller does not restart the tolerations
     return observed.any_ready_since + timedelta(seconds=observed.recovery_s)
 
@@ -154,16 +161,16 @@ def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
         case "True":
             pass
         case "Unknown":
-            yield (UNREACHABLE, "NoSchedule")
-            yield (UNREACHABLE, "NoExecute")
+            yield (well_known.UNREACHABLE, "NoSchedule")
+            yield (well_known.UNREACHABLE, "NoExecute")
         case _:
-            yield (NOT_READY, "NoSchedule")
-            yield (NOT_READY, "NoExecute")
+            yield (well_known.NOT_READY, "NoSchedule")
+            yield (well_known.NOT_READY, "NoExecute")
     for type_, key in _CONDITION_TAINTS.items():
         if _status(node, type_) == "True":
             yield (key, "NoSchedule")
     if node.spec.unschedulable:
-        yield (_UNSCHEDULABLE, "NoSchedule")
+        yield (well_known.UNSCHEDULABLE, "NoSchedule")
 
 
 def _mark_not_ready(observed: Observed) -> Iterator[Action]:

@@ -9,13 +9,14 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 
 from pybernetes.api.core_v1 import Node, Pod, Taint
+from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.taints import covers
 
 from .. import pods
 from ..actions import Action, Delete, RecheckAt, RecordEvent
 from .disruption import set_disruption_target
-from .node_lifecycle import NOT_READY, UNREACHABLE, is_ready
+from .node_lifecycle import is_ready
 
 TaintKey = tuple[str, str]
 """Key and value of a taint."""
@@ -80,7 +81,11 @@ def deadlines(observed: Observed) -> dict[str, datetime]:
 
 def no_execute_taints(node: Node) -> list[Taint]:
     """Return the node's NoExecute taints, except stale readiness taints on a ready node."""
-    outdated = (NOT_READY, UNREACHABLE) if node.spec.taints and is_ready(node) else ()
+    outdated = (
+        (well_known.NOT_READY, well_known.UNREACHABLE)
+        if node.spec.taints and is_ready(node)
+        else ()
+    )
     taints = node.spec.taints
     return [each for each in taints if each.effect == "NoExecute" and each.key not in outdated]
 
@@ -92,7 +97,7 @@ def taint_key(taint: Taint) -> TaintKey:
 def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | None:
     """Return until when the pod tolerates a taint; the first matching toleration wins."""
     toleration = next((each for each in pod.spec.tolerations if covers(each, taint)), None)
-    is_readiness_taint = taint.key in (NOT_READY, UNREACHABLE)
+    is_readiness_taint = taint.key in (well_known.NOT_READY, well_known.UNREACHABLE)
     if toleration is not None:
         seconds = toleration.toleration_seconds
     elif is_readiness_taint:

@@ -6,15 +6,10 @@ Source: Kubernetes pkg/controller/volume/pvcprotection, pvprotection and vacprot
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
-from pybernetes.contracts import local_volumes
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Object, Patch
 from ..ownership import controller_of
-
-PVC_FINALIZER = "kubernetes.io/pvc-protection"
-PV_FINALIZER = local_volumes.PROTECTION
-VAC_FINALIZER = "kubernetes.io/vac-protection"
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
 
@@ -26,7 +27,6 @@ _PROVISIONER = (
     "volume.kubernetes.io/storage-provisioner",
 )
 """PVC annotations that name the provisioner."""
-_HOSTNAME = "kubernetes.io/hostname"
 _FAILED = "ProvisioningFailed"
 
 
@@ -118,8 +118,8 @@ def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Nod
     """Return a PV that is pre-bound to the PVC."""
     meta, spec = claim.metadata, claim.spec
     name = f"pvc-{meta.uid}"
-    hostname = node.metadata.labels.get(_HOSTNAME, node.metadata.name)
-    on_node = {"key": _HOSTNAME, "operator": "In", "values": [hostname]}
+    hostname = node.metadata.labels.get(well_known.HOSTNAME, node.metadata.name)
+    on_node = {"key": well_known.HOSTNAME, "operator": "In", "values": [hostname]}
     return {
         "metadata": {
             "name": name,

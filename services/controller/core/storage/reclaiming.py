@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import volumes
@@ -197,7 +198,7 @@ def _remove_directory_finalizer(volume: PersistentVolume) -> Iterator[Action]:
         meta.deletion_timestamp is not None
         and _is_provisioned(volume)
         and local_volumes.FINALIZER in meta.finalizers
-        and local_volumes.PROTECTION not in meta.finalizers
+        and well_known.PV_FINALIZER not in meta.finalizers
     ):
         remaining = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
         yield Patch(volume, {"metadata": {"finalizers": remaining or None}})

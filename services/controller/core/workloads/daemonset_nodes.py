@@ -8,6 +8,7 @@ from enum import Enum, auto
 
 from pybernetes.api.apps_v1 import DaemonSet
 from pybernetes.api.core_v1 import Node, NodeSelectorTerm, Pod, PodSpec, Toleration
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import node_selectors
 from pybernetes.rules.taints import tolerates
@@ -22,14 +23,13 @@ POD_GENERATION = "pod-template-generation"
 """Pod label: the template generation that the pod was created from."""
 
 _NAME = "metadata.name"
-_NO_EXECUTE_TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+_NO_EXECUTE_TAINTS = (well_known.NOT_READY, well_known.UNREACHABLE)
 _NO_SCHEDULE_TAINTS = (
-    "node.kubernetes.io/disk-pressure",
-    "node.kubernetes.io/memory-pressure",
-    "node.kubernetes.io/pid-pressure",
-    "node.kubernetes.io/unschedulable",
+    well_known.DISK_PRESSURE,
+    well_known.MEMORY_PRESSURE,
+    well_known.PID_PRESSURE,
+    well_known.UNSCHEDULABLE,
 )
-_NO_NETWORK = "node.kubernetes.io/network-unavailable"
 
 
 class Fit(Enum):
@@ -75,7 +75,7 @@ def tolerations(spec: PodSpec) -> tuple[Toleration, ...]:
     added = [(key, "NoExecute") for key in _NO_EXECUTE_TAINTS]
     added += [(key, "NoSchedule") for key in _NO_SCHEDULE_TAINTS]
     if spec.host_network:
-        added.append((_NO_NETWORK, "NoSchedule"))
+        added.append((well_known.NETWORK_UNAVAILABLE, "NoSchedule"))
     defaults = [Toleration(key=key, operator="Exists", effect=effect) for key, effect in added]
     from_template = [
         toleration

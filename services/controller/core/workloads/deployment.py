@@ -15,6 +15,7 @@ import msgspec
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet, ReplicaSetSpec
 from pybernetes.api.core_v1 import Pod, PodTemplateSpec
 from pybernetes.api.meta_v1 import LabelSelector, ObjectMeta
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -177,7 +178,7 @@ def _is_resized(deployment: Deployment, sets: Sets) -> bool:
     active = [rs for rs in sets.all if rollout.replicas(rs) > 0]
     if len(active) > 1 and not rollout.is_rolling(deployment):
         return False
-    annotated = (rollout.annotation(rs, rollout.DESIRED) for rs in active)
+    annotated = (rollout.annotation(rs, well_known.DESIRED_REPLICAS) for rs in active)
     return any(size is not None and size != desired for size in annotated)
 
 
@@ -273,7 +274,7 @@ def _write_status(
         yield RecheckAt(when)
     # Write this last: until then, `_needs_progress_update` makes a retry update the status again.
     if sets.new is not None and _has_other_revision(deployment, sets.new):
-        annotations = {revisions.REVISION: sets.new.metadata.annotations[revisions.REVISION]}
+        annotations = {well_known.REVISION: sets.new.metadata.annotations[well_known.REVISION]}
         tree = {"metadata": {"annotations": annotations}}
         yield Patch(deployment, tree, "status", is_versioned=False)  # does not bump the generation
 
@@ -290,8 +291,8 @@ def _needs_progress_update(deployment: Deployment, new: ReplicaSet) -> bool:
 
 
 def _has_other_revision(deployment: Deployment, new: ReplicaSet) -> bool:
-    revision = new.metadata.annotations.get(revisions.REVISION)
-    return bool(revision) and revision != deployment.metadata.annotations.get(revisions.REVISION)
+    revision = new.metadata.annotations.get(well_known.REVISION)
+    return bool(revision) and revision != deployment.metadata.annotations.get(well_known.REVISION)
 
 
 def _scaling_events(

@@ -7,22 +7,21 @@ from collections.abc import Iterable
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.contracts import auto_rollback
+from pybernetes.machinery import well_known
 
 from . import rollout
 
-REVISION = "deployment.kubernetes.io/revision"
-HISTORY = "deployment.kubernetes.io/revision-history"
 HISTORY_CHARACTERS_MAX = 2_000
 """Maximum length of the revision-history annotation. Source: maxRevHistoryLengthInChars."""
 
 _NOT_COPIED = frozenset(
     {
-        "kubectl.kubernetes.io/last-applied-configuration",
-        REVISION,
-        HISTORY,
+        well_known.LAST_APPLIED,
+        well_known.REVISION,
+        well_known.REVISION_HISTORY,
         auto_rollback.STATE,
-        rollout.DESIRED,
-        rollout.MAXIMUM,
+        well_known.DESIRED_REPLICAS,
+        well_known.MAX_REPLICAS,
         "deprecated.deployment.rollback.to",
     }
 )
@@ -30,7 +29,7 @@ _NOT_COPIED = frozenset(
 
 def of(rs: ReplicaSet) -> int:
     """Return the revision of a ReplicaSet; 0 if it has none."""
-    return rollout.annotation(rs, REVISION) or 0
+    return rollout.annotation(rs, well_known.REVISION) or 0
 
 
 def annotations(
@@ -50,9 +49,11 @@ def annotations(
     revision = max(map(of, old), default=0) + 1
     before = of(new) if new else 0
     if before < revision:
-        changed[REVISION] = str(revision)
-        if REVISION in existing:
-            changed[HISTORY] = _history(existing.get(HISTORY, ""), str(before))
+        changed[well_known.REVISION] = str(revision)
+        if well_known.REVISION in existing:
+            changed[well_known.REVISION_HISTORY] = _history(
+                existing.get(well_known.REVISION_HISTORY, ""), str(before)
+            )
     return changed
 
 

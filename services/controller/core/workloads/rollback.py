@@ -35,8 +35,8 @@ from msgspec.structs import replace
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
 from pybernetes.api.core_v1 import Node
 from pybernetes.contracts import auto_rollback
-from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, Failure, Notice, Rollback, State
-from pybernetes.machinery import patch
+from pybernetes.contracts.auto_rollback import Failure, Notice, Rollback, State
+from pybernetes.machinery import patch, well_known
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
@@ -119,7 +119,7 @@ def rewrite(observed: Observed, name: str) -> Patch:
     """Return the patch that gives the workload a revision's template and change cause."""
     owner, revision = observed.owner, observed.revisions[name]
     change = patch.diff(tree_of(owner.spec.template), tree_of(revision.template))
-    metadata = {"annotations": {CHANGE_CAUSE: revision.change_cause}}
+    metadata = {"annotations": {well_known.CHANGE_CAUSE: revision.change_cause}}
     tree = {"metadata": metadata, "spec": {"template": change}}
     return Patch(owner, tree, manager=auto_rollback.MANAGER)
 

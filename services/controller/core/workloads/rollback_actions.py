@@ -10,8 +10,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from pybernetes.contracts import auto_rollback
-from pybernetes.contracts.auto_rollback import CHANGE_CAUSE, ROLLED_BACK, STALLED, STATE, State
-from pybernetes.machinery import conditions
+from pybernetes.contracts.auto_rollback import ROLLED_BACK, STALLED, STATE, State
+from pybernetes.machinery import conditions, well_known
 from pybernetes.machinery.resource import Json
 
 from ..actions import Action, Batch, Delete, Patch, RecheckAt, RecordEvent, tree_of
@@ -94,7 +94,9 @@ def _write(owner: Workload, state: str | None, wanted: list[Json], manager: str 
 def _with_revision(owner: Any, revision: Revision) -> Any:
     """Return the owner with another template, and without what describes its own one."""
     stored = owner.metadata.annotations
-    annotations = {k: v for k, v in stored.items() if k not in (GENERATION, CHANGE_CAUSE)}
+    annotations = {
+        k: v for k, v in stored.items() if k not in (GENERATION, well_known.CHANGE_CAUSE)
+    }
     metadata = replace(owner.metadata, annotations=annotations)
     return replace(owner, metadata=metadata, spec=replace(owner.spec, template=revision.template))
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from pybernetes.api.apps_v1 import DaemonSet, ReplicaSet, StatefulSet
 from pybernetes.api.core_v1 import Node, Pod, PodTemplateSpec
-from pybernetes.contracts.auto_rollback import CHANGE_CAUSE
+from pybernetes.machinery import well_known
 
 from .. import pods
 from ..actions import Create, Object
@@ -66,7 +66,7 @@ def _replica_sets(observed: deployment.Observed, active: Iterable[Pod]) -> dict[
         rs.metadata.name: Revision(
             without_hash(rs.spec.template),
             by_set.get(rs.metadata.uid, ()),
-            rs.metadata.annotations.get(CHANGE_CAUSE),
+            rs.metadata.annotations.get(well_known.CHANGE_CAUSE),
             partial(_replica, rs),
         )
         for rs in sorted(observed.sets, key=by_creation)
@@ -90,7 +90,7 @@ def _controller_revisions(
             revisions[meta.name] = Revision(
                 template,
                 by_label.get(label, ()),
-                meta.annotations.get(CHANGE_CAUSE),
+                meta.annotations.get(well_known.CHANGE_CAUSE),
                 partial(_member, observed.owner, label, template),
             )
     return revisions

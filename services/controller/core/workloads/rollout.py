@@ -9,10 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
-from pybernetes.machinery import intstr
-
-DESIRED = "deployment.kubernetes.io/desired-replicas"
-MAXIMUM = "deployment.kubernetes.io/max-replicas"
+from pybernetes.machinery import intstr, well_known
 
 Sizes = dict[str, int]
 """ReplicaSet's name → replicas that it should have."""
@@ -149,7 +146,7 @@ def is_saturated(deployment: Deployment, new: ReplicaSet | None) -> bool:
     return (
         new is not None
         and replicas(new) == desired
-        and annotation(new, DESIRED) == desired
+        and annotation(new, well_known.DESIRED_REPLICAS) == desired
         and new.status.available_replicas == desired
     )
 
@@ -169,14 +166,17 @@ def annotation(rs: ReplicaSet, key: str) -> int | None:
 
 def size_annotations(deployment: Deployment) -> dict[str, str]:
     """Return the desired-replicas and max-replicas annotations for a ReplicaSet."""
-    return {DESIRED: str(replicas(deployment)), MAXIMUM: str(max_replicas(deployment))}
+    return {
+        well_known.DESIRED_REPLICAS: str(replicas(deployment)),
+        well_known.MAX_REPLICAS: str(max_replicas(deployment)),
+    }
 
 
 def _share(rs: ReplicaSet, deployment: Deployment) -> int:
     """Return how many replicas a set gains or loses in proportion to its size."""
     if replicas(deployment) == 0:
         return -replicas(rs)
-    before = annotation(rs, MAXIMUM) or deployment.status.replicas
+    before = annotation(rs, well_known.MAX_REPLICAS) or deployment.status.replicas
     if before == 0:
         return 0
     exact = replicas(rs) * max_replicas(deployment) / before

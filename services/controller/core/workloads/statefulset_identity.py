@@ -7,6 +7,7 @@ from datetime import datetime
 
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Pod, PodTemplateSpec
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -14,9 +15,6 @@ from .. import pods
 from ..actions import tree_of
 from ..ownership import controller_reference
 from . import history
-
-POD_NAME = "statefulset.kubernetes.io/pod-name"
-POD_INDEX = "apps.kubernetes.io/pod-index"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +50,7 @@ def version_of(pod: Pod) -> str:
 
 def labels(owner: StatefulSet, ordinal: int) -> dict[str, str]:
     """Return the pod-name and pod-index labels of an ordinal."""
-    return {POD_NAME: pod_name(owner, ordinal), POD_INDEX: str(ordinal)}
+    return {well_known.POD_NAME: pod_name(owner, ordinal), well_known.POD_INDEX: str(ordinal)}
 
 
 def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:

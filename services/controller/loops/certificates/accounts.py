@@ -2,7 +2,7 @@
 
 from pybernetes.api.core_v1 import Secret, ServiceAccount
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 
 from ...config import Config
 from ...core.certificates import account_tokens
@@ -18,7 +18,9 @@ class AccountToken(Secret, frozen=True):
 def token_secrets(context: ControllerContext, config: Config) -> Loop:
     """Populate token Secrets, and delete them when their ServiceAccount is deleted."""
     accounts = context.caches.accounts
-    secrets = context.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
+    secrets = context.caches.of(
+        AccountToken, field_selector=f"type={well_known.SERVICE_ACCOUNT_SECRET}"
+    )
     secrets.add_index("account", lambda secret: (_account_of(secret),))
     accounts.add_index("secret", _secrets_of)
     ca = ClusterCa(config.cluster_ca)
@@ -73,7 +75,10 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
 async def _find_account(context: ControllerContext, secret: Secret) -> ServiceAccount | None:
     """Return a Secret's ServiceAccount; on a cache miss, get it from the API server."""
     meta = secret.metadata
-    name, uid = (meta.annotations.get(key, "") for key in (account_tokens.NAME, account_tokens.UID))
+    name, uid = (
+        meta.annotations.get(key, "")
+        for key in (well_known.SERVICE_ACCOUNT_NAME, account_tokens.UID)
+    )
     account = context.caches.accounts.get(meta.namespace, name)
     if account is None or uid not in ("", account.metadata.uid):
         try:
@@ -85,7 +90,7 @@ async def _find_account(context: ControllerContext, secret: Secret) -> ServiceAc
 
 def _account_of(secret: Secret) -> str:
     meta = secret.metadata
-    return f"{meta.namespace}/{meta.annotations.get(account_tokens.NAME, '')}"
+    return f"{meta.namespace}/{meta.annotations.get(well_known.SERVICE_ACCOUNT_NAME, '')}"
 
 
 def _secrets_of(account: ServiceAccount) -> tuple[str, ...]:

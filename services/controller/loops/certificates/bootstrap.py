@@ -2,6 +2,7 @@
 
 from pybernetes.api.core_v1 import ConfigMap, Secret
 from pybernetes.client.informer import Informer
+from pybernetes.machinery import well_known
 
 from ...config import Config
 from ...core.certificates import bootstrap
@@ -17,7 +18,7 @@ class ClusterInfo(ConfigMap, frozen=True):
 
 
 def _tokens(context: ControllerContext) -> Informer[Token]:
-    selector = f"type={bootstrap.TYPE}"
+    selector = f"type={well_known.BOOTSTRAP_TOKEN_SECRET}"
     return context.caches.of(Token, field_selector=selector, namespace=bootstrap.NAMESPACE)
 
 

@@ -6,9 +6,10 @@ import msgspec
 
 from pybernetes.api.core_v1 import ConfigMap, Secret, ServiceAccount
 from pybernetes.client.kinds import Key, key_of
+from pybernetes.machinery import well_known
 
 from ...config import Config
-from ...core.certificates import account_tokens, unused_tokens
+from ...core.certificates import unused_tokens
 from ..parts import ControllerContext, Loop
 from .accounts import AccountToken
 
@@ -22,7 +23,7 @@ class Tracking(ConfigMap, frozen=True):
 def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
     """Delete auto-generated legacy tokens that are unused."""
     caches = context.caches
-    secrets = caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
+    secrets = caches.of(AccountToken, field_selector=f"type={well_known.SERVICE_ACCOUNT_SECRET}")
     selector = f"metadata.name={TRACKING}"
     tracking = caches.of(Tracking, field_selector=selector, namespace="kube-system")
 
@@ -42,7 +43,9 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
 
     def is_named(secret: Secret) -> bool:
         meta = secret.metadata
-        account = caches.accounts.get(meta.namespace, meta.annotations.get(account_tokens.NAME, ""))
+        account = caches.accounts.get(
+            meta.namespace, meta.annotations.get(well_known.SERVICE_ACCOUNT_NAME, "")
+        )
         return account is not None and any(ref.name == meta.name for ref in account.secrets)
 
     def is_mounted(secret: Secret) -> bool:

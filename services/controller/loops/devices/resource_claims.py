@@ -5,6 +5,7 @@ from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
+from pybernetes.machinery import well_known
 from pybernetes.rules import device_claims
 
 from ...config import Config
@@ -64,7 +65,7 @@ def resource_claims(context: ControllerContext, _: Config) -> Loop:
         was_allocated, is_allocated = (
             each is not None and each.status.allocation is not None for each in (old, new)
         )
-        if new is None or is_allocated or claims.FINALIZER not in new.metadata.finalizers:
+        if new is None or is_allocated or well_known.DRA_FINALIZER not in new.metadata.finalizers:
             observer.deallocated.discard(claim.metadata.uid)
         elif was_allocated:
             observer.deallocated.add(claim.metadata.uid)

@@ -7,7 +7,7 @@ from pybernetes.api.core_v1 import Endpoints, Node, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import Key, key_of
 from pybernetes.client.workqueue import WorkQueue
-from pybernetes.rules.node_labels import ZONE
+from pybernetes.machinery import well_known
 
 from ...caches import Caches, key_for, label_keys
 from ...config import Config
@@ -34,8 +34,8 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
         zones: dict[str, str] = {}
         for name in dict.fromkeys(pod.spec.node_name for pod in candidates):
             node = caches.nodes.get("", name)
-            if node is not None and ZONE in node.metadata.labels:
-                zones[name] = node.metadata.labels[ZONE]
+            if node is not None and well_known.ZONE in node.metadata.labels:
+                zones[name] = node.metadata.labels[well_known.ZONE]
         slices = tuple(caches.slices.by_index("service", "/".join(key)))
         shares = zone_shares() if hints.is_automatic(service) else {}
         return endpointslice.Observed(service, candidates, slices, zones, shares)
@@ -52,7 +52,7 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         for candidates in (old, new):
             if candidates is not None:
-                name = candidates.metadata.labels.get(endpointslice.SERVICE_NAME, "")
+                name = candidates.metadata.labels.get(well_known.SERVICE_NAME, "")
                 if caches.services.get(candidates.metadata.namespace, name) is not None:
                     controller.queue.add((candidates.metadata.namespace, name))
 
@@ -61,8 +61,8 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
             zone_shares.cache_clear()
             for service in caches.services.by_index(AUTOMATIC, ""):
                 controller.queue.add(key_of(service))
-        before = old.metadata.labels.get(ZONE) if old else None
-        if new is not None and new.metadata.labels.get(ZONE) != before:
+        before = old.metadata.labels.get(well_known.ZONE) if old else None
+        if new is not None and new.metadata.labels.get(well_known.ZONE) != before:
             for pod in caches.pods.by_index("node", new.metadata.name):
                 for service in _services_of(caches, pod):
                     controller.queue.add(key_of(service))

@@ -3,6 +3,7 @@
 from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import Key, key_of
+from pybernetes.machinery import well_known
 
 from ...config import Config
 from ...core.networking import endpointslice, mirroring
@@ -59,4 +60,4 @@ def _endpoints_of(endpoint_slice: EndpointSlice) -> tuple[str, ...]:
     meta = endpoint_slice.metadata
     if meta.labels.get(endpointslice.MANAGED_BY) != mirroring.MANAGER:
         return ()
-    return (f"{meta.namespace}/{meta.labels.get(endpointslice.SERVICE_NAME, '')}",)
+    return (f"{meta.namespace}/{meta.labels.get(well_known.SERVICE_NAME, '')}",)

@@ -6,6 +6,7 @@ from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import VolumeAttributesClass
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
+from pybernetes.machinery import well_known
 
 from ...config import Config
 from ...core.storage import consumers, protection
@@ -21,7 +22,7 @@ def claim_protection(context: ControllerContext, _: Config) -> Loop:
         pvc = pvcs.get(*key)
         if pvc is None:
             return None
-        return protection.Observed(pvc, protection.PVC_FINALIZER, await is_used(pvc))
+        return protection.Observed(pvc, well_known.PVC_FINALIZER, await is_used(pvc))
 
     async def is_used(pvc: PersistentVolumeClaim) -> bool:
         """Whether a pod uses the PVC; confirmed by a live list, since the cache may miss a
@@ -44,7 +45,7 @@ def claim_protection(context: ControllerContext, _: Config) -> Loop:
     )
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        if new is not None and _needs_reconcile(new, protection.PVC_FINALIZER):
+        if new is not None and _needs_reconcile(new, well_known.PVC_FINALIZER):
             controller.queue.add(key_of(new))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
@@ -70,7 +71,7 @@ def volume_protection(context: ControllerContext, _: Config) -> Loop:
         if volume is None:
             return None
         is_bound = volume.status.phase == "Bound"
-        return protection.Observed(volume, protection.PV_FINALIZER, is_bound)
+        return protection.Observed(volume, well_known.PV_FINALIZER, is_bound)
 
     controller = context.controller(
         "persistentvolume-protection",
@@ -81,7 +82,7 @@ def volume_protection(context: ControllerContext, _: Config) -> Loop:
     )
 
     def volume_changed(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and _needs_reconcile(new, protection.PV_FINALIZER):
+        if new is not None and _needs_reconcile(new, well_known.PV_FINALIZER):
             controller.queue.add(key_of(new))
 
     volumes.add_handler(volume_changed)
@@ -104,7 +105,7 @@ def attributes_protection(context: ControllerContext, _: Config) -> Loop:
         if attributes_class is None:
             return None
         is_used = any(informer.by_index("attributes", key[1]) for informer in users)
-        return protection.Observed(attributes_class, protection.VAC_FINALIZER, is_used)
+        return protection.Observed(attributes_class, well_known.VAC_FINALIZER, is_used)
 
     controller = context.controller(
         "volumeattributesclass-protection",
@@ -115,7 +116,7 @@ def attributes_protection(context: ControllerContext, _: Config) -> Loop:
     )
 
     def class_changed(old: VolumeAttributesClass | None, new: VolumeAttributesClass | None) -> None:
-        if new is not None and _needs_reconcile(new, protection.VAC_FINALIZER):
+        if new is not None and _needs_reconcile(new, well_known.VAC_FINALIZER):
             controller.queue.add(key_of(new))
 
     def user_changed(old: Any, new: Any) -> None:

@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.formats.certificate_subjects import subject_of
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -36,12 +37,12 @@ class Purpose:
 
 CLIENT: Final = Purpose(
     "kubelet-client",
-    "kubernetes.io/kube-apiserver-client-kubelet",
+    well_known.KUBELET_CLIENT_SIGNER,
     ("digital signature", "client auth"),
 )
 """Authenticates the node to the API server."""
 SERVING: Final = Purpose(
-    "kubelet-server", "kubernetes.io/kubelet-serving", ("digital signature", "server auth")
+    "kubelet-server", well_known.KUBELET_SERVING_SIGNER, ("digital signature", "server auth")
 )
 """Authenticates the kubelet API to its clients."""
 

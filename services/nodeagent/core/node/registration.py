@@ -10,7 +10,7 @@ from typing import Final
 from pybernetes.api.core_v1 import Node
 from pybernetes.contracts import node_agents
 from pybernetes.formats.platforms import go_architecture
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import node_labels
@@ -106,11 +106,11 @@ class Registration:
     def _defaults(self) -> dict[str, str]:
         arch = go_architecture(self.architecture)
         return {
-            "beta.kubernetes.io/arch": arch,
-            "beta.kubernetes.io/os": "linux",
-            "kubernetes.io/arch": arch,
-            "kubernetes.io/hostname": self.name,
-            "kubernetes.io/os": "linux",
+            well_known.BETA_ARCH: arch,
+            well_known.BETA_OS: "linux",
+            well_known.ARCH: arch,
+            well_known.HOSTNAME: self.name,
+            well_known.OS: "linux",
         }
 
 

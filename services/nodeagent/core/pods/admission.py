@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod, PodStatus, Taint
+from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import host_ports
 from pybernetes.rules.pod_resources import PODS, plus, requested
@@ -22,7 +23,7 @@ from .resize import with_allocated_resources
 from .stop_order import is_sidecar
 from .sysctls import forbidden
 
-MEMORY_TAINT: Final = Taint(key="node.kubernetes.io/memory-pressure", effect="NoSchedule")
+MEMORY_TAINT: Final = Taint(key=well_known.MEMORY_PRESSURE, effect="NoSchedule")
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,7 @@ def _check_os(pod: Pod) -> Rejection | None:
     if pod.spec.os is not None and pod.spec.os.name != "linux":
         text = "Failed to admit pod as the OS field doesn't match node OS"
         return Rejection("PodOSNotSupported", text)
-    if pod.spec.node_selector.get("kubernetes.io/os", "linux") != "linux":
+    if pod.spec.node_selector.get(well_known.OS, "linux") != "linux":
         text = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"
         return Rejection("PodOSSelectorNodeLabelDoesNotMatch", text)
     return None

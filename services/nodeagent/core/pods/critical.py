@@ -6,8 +6,9 @@ Source: kubelet, pkg/kubelet/types/pod_update.go (IsCriticalPod).
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery import well_known
 
-from .mirrors import MIRROR, SOURCE
+from .mirrors import SOURCE
 
 PRIORITY: Final = 2_000_000_000
 """The lowest priority of critical pods. Source: SystemCriticalPriority."""
@@ -16,5 +17,5 @@ PRIORITY: Final = 2_000_000_000
 def is_critical(pod: Pod) -> bool:
     """Return whether a pod is static, a mirror pod, or has system-critical priority."""
     annotations = pod.metadata.annotations
-    is_static = annotations.get(SOURCE, "api") != "api" or MIRROR in annotations
+    is_static = annotations.get(SOURCE, "api") != "api" or well_known.MIRROR_POD in annotations
     return is_static or (pod.spec.priority or 0) >= PRIORITY

@@ -6,10 +6,10 @@ Source: kubelet, pkg/kubelet/pod/mirror_client.go.
 import msgspec
 
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 SOURCE, HASH = "kubernetes.io/config.source", "kubernetes.io/config.hash"
-MIRROR = "kubernetes.io/config.mirror"
 
 
 def mirror_of(pod: Pod, node: Node) -> Json:
@@ -21,7 +21,7 @@ def mirror_of(pod: Pod, node: Node) -> Json:
         "name": meta.name,
         "namespace": meta.namespace,
         "labels": meta.labels,
-        "annotations": meta.annotations | {MIRROR: meta.uid},
+        "annotations": meta.annotations | {well_known.MIRROR_POD: meta.uid},
         "ownerReferences": [owner | {"uid": node.metadata.uid}],
     }
     del tree["status"]
@@ -29,7 +29,7 @@ def mirror_of(pod: Pod, node: Node) -> Json:
 
 
 def is_mirror(pod: Pod) -> bool:
-    return MIRROR in pod.metadata.annotations
+    return well_known.MIRROR_POD in pod.metadata.annotations
 
 
 def is_static(pod: Pod) -> bool:
@@ -40,4 +40,4 @@ def is_static(pod: Pod) -> bool:
 def mirrors(mirror: Pod, pod: Pod) -> bool:
     """Return whether a mirror pod matches the current version of a static pod."""
     is_live = mirror.metadata.deletion_timestamp is None
-    return is_live and mirror.metadata.annotations.get(MIRROR) == pod.metadata.uid
+    return is_live and mirror.metadata.annotations.get(well_known.MIRROR_POD) == pod.metadata.uid

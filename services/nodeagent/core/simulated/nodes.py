@@ -8,6 +8,7 @@ from uuid import UUID, uuid5
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.contracts import local_volumes, node_agents
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rules.node_labels import SIMULATED
 
@@ -24,7 +25,6 @@ FAILS: Final = f"{PREFIX}fails"
 """Annotation that makes a node fail: the NotReady message, or UNREACHABLE."""
 UNREACHABLE: Final = "Unreachable"
 """The FAILS value for a node that sends no heartbeats and no pod status."""
-ZONE: Final = "topology.kubernetes.io/zone"
 PORT: Final = 10250
 """The advertised kubelet port; the API server connects to the agent's address instead."""
 VOLUMES: Final = "/simulated/local-volumes"
@@ -79,7 +79,7 @@ def new(
 def requested(group: Group, index: int) -> Json:
     """Return a Node as the autoscaler creates it; the agent adds addresses and conditions."""
     name = name_of(group, index)
-    zone = {ZONE: group.zones[(index - 1) % len(group.zones)]} if group.zones else {}
+    zone = {well_known.ZONE: group.zones[(index - 1) % len(group.zones)]} if group.zones else {}
     registration = Registration(
         name=name,
         architecture=_MACHINE.architecture,

@@ -8,12 +8,11 @@ from dataclasses import replace
 
 from pybernetes.api.core_v1 import Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 
 from ..pods.environment import NotMounted, References
 from .kinds import Csi, Host, Local, Remote
-
-_PROTECTION = "kubernetes.io/pvc-protection"
 
 
 def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Local | Remote | Csi:
@@ -50,7 +49,7 @@ def _grown_to(claim: PersistentVolumeClaim, pv: PersistentVolume) -> str:
 
 def _pvc_error(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> str:
     meta = claim.metadata
-    if meta.deletion_timestamp is not None and _PROTECTION not in meta.finalizers:
+    if meta.deletion_timestamp is not None and well_known.PVC_FINALIZER not in meta.finalizers:
         return "PVC is being deleted"
     if claim.status.phase != "Bound":
         return "PVC is not bound"

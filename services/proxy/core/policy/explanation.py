@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from pybernetes.machinery import well_known
+
 from . import verdicts
 from .model import EGRESS, INGRESS, NAMESPACE, Endpoint, NamedPort, Policy
 from .verdicts import Connection, Verdict
 
 ALLOWED, DENIED, UNKNOWN = "allowed", "denied", "unknown"
-NAME_LABEL: Final = "kubernetes.io/metadata.name"
-"""The only namespace label that can be derived from the namespace's name."""
 NAMES_SHOWN: Final = 3
 
 
@@ -105,7 +105,8 @@ def _side(direction: str, verdict: Verdict, pod: End, peer: End) -> tuple[str, s
 
 def _needs_namespace_labels(policies: Sequence[Policy], direction: str) -> bool:
     return any(
-        each.key.startswith(NAMESPACE) and each.key not in (NAMESPACE, NAMESPACE + NAME_LABEL)
+        each.key.startswith(NAMESPACE)
+        and each.key not in (NAMESPACE, NAMESPACE + well_known.NAMESPACE_NAME)
         for policy in policies
         for rule in policy.rules[direction]
         for selector in rule.selectors

@@ -18,7 +18,7 @@ from pybernetes.api.networking_v1 import (
     NetworkPolicySpec,
 )
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS, localhost_ports
-from pybernetes.machinery import labels
+from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.labels import Requirement, Selector
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.primitives.dataclass import dataclass
@@ -38,7 +38,6 @@ ENTRIES_PER_SELECTOR: Final = 100
 NAMESPACE: Final = "namespace:"
 """The key of the namespace's name, and the prefix of its labels. No label key has a colon."""
 
-_PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
 _GATEWAY_NAME: Final = "pybernetes-gateway"
 
 Key = tuple[str, str]
@@ -129,7 +128,7 @@ def node_addresses(node: Node) -> tuple[str, ...]:
 
 def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
     """Return the gateway's frontends if the Service belongs to the gateway, else None."""
-    if service.metadata.labels.get(_PROXY_NAME_LABEL) != _GATEWAY_NAME:
+    if service.metadata.labels.get(well_known.PROXY_NAME) != _GATEWAY_NAME:
         return None
     ips = (service.spec.cluster_ip, *(each.ip for each in service.status.load_balancer.ingress))
     addresses = dict.fromkeys(each for each in ips if "." in each and ":" not in each)

@@ -9,14 +9,13 @@ from typing import Final
 from pybernetes.api.core_v1 import Service
 from pybernetes.contracts import ingress_ports
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
-from pybernetes.machinery import names
+from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
 from .objects import Infrastructure, Object
 
-PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
 _GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
 _SUFFIX: Final = "-pybernetes"
 _WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}
@@ -83,7 +82,7 @@ def service_for(
     return {
         "metadata": metadata
         | {
-            "labels": metadata.get("labels", {}) | {PROXY_NAME_LABEL: CONTROLLER_NAME},
+            "labels": metadata.get("labels", {}) | {well_known.PROXY_NAME: CONTROLLER_NAME},
             "annotations": metadata.get("annotations", {}) | annotations,
         },
         "spec": {
@@ -96,7 +95,7 @@ def service_for(
 
 def is_managed(service: Service) -> bool:
     """Return whether this controller manages a Service."""
-    return service.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME
+    return service.metadata.labels.get(well_known.PROXY_NAME) == CONTROLLER_NAME
 
 
 def is_up_to_date(service: Service, desired: Json) -> bool:

@@ -9,6 +9,7 @@ from pybernetes.api.networking_v1 import HTTPIngressPath, Ingress, IngressBacken
 from pybernetes.contracts import ingress_annotations
 from pybernetes.contracts.ingress_annotations import CLASS, CONTROLLER, NGINX
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
+from pybernetes.machinery import well_known
 
 from ..gateway.model import (
     Certificate,
@@ -42,15 +43,15 @@ from .references import (
 
 OWNER: Final = "Ingress"
 HTTP_PORT, HTTPS_PORT = 80, 443
-_IS_DEFAULT: Final = "ingressclass.kubernetes.io/is-default-class"
-_OLD_CLASS: Final = "kubernetes.io/ingress.class"
 _ACME_PATH: Final = "/.well-known/acme-challenge"
 _COOKIE_PATH: Final = re.compile(r"[\w/.~%-]+", re.ASCII)
 
 
 def class_name(ingress: Ingress) -> str:
     """Return the class that an Ingress names, if any."""
-    return ingress.spec.ingress_class_name or ingress.metadata.annotations.get(_OLD_CLASS, "")
+    return ingress.spec.ingress_class_name or ingress.metadata.annotations.get(
+        well_known.INGRESS_CLASS, ""
+    )
 
 
 def status_writers(ingress: Ingress) -> set[str]:
@@ -74,7 +75,7 @@ def is_managed(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
     defaults = {
         each.spec.controller
         for each in classes
-        if each.metadata.annotations.get(_IS_DEFAULT) == "true"
+        if each.metadata.annotations.get(well_known.DEFAULT_INGRESS_CLASS) == "true"
     }
     if defaults:
         return CONTROLLER in defaults

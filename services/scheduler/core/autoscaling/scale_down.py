@@ -29,7 +29,7 @@ from pybernetes.contracts.node_autoscaling import (
     SCALE_DOWN_FAILED,
 )
 from pybernetes.contracts.node_groups import NodeGroup
-from pybernetes.machinery import durations
+from pybernetes.machinery import durations, well_known
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.taints import tolerates
 
@@ -263,7 +263,7 @@ def _evictable(pods: Iterable[Pod]) -> list[Pod]:
         each
         for each in pods
         if each.metadata.deletion_timestamp is None
-        and "kubernetes.io/config.mirror" not in each.metadata.annotations
+        and well_known.MIRROR_POD not in each.metadata.annotations
         and not tolerates(each.spec.tolerations, TAINT)
     ]
 
@@ -301,10 +301,7 @@ def _local_volumes(volumes: Iterable[PersistentVolume]) -> Iterator[tuple[str, s
             yield node, name
         for term in affinity.required.node_selector_terms if affinity and affinity.required else ():
             for each in (*term.match_expressions, *term.match_fields):
-                if (
-                    each.key in ("kubernetes.io/hostname", "metadata.name")
-                    and each.operator == "In"
-                ):
+                if each.key in (well_known.HOSTNAME, "metadata.name") and each.operator == "In":
                     yield from ((value, name) for value in each.values)
 
 

@@ -6,11 +6,12 @@ Source: kube-scheduler plugin of the same name.
 from collections.abc import Hashable
 
 from pybernetes.api.core_v1 import Taint
+from pybernetes.machinery import well_known
 from pybernetes.rules.taints import tolerates
 
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 
-TAINT = Taint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
+TAINT = Taint(key=well_known.UNSCHEDULABLE, effect="NoSchedule")
 
 
 class NodeUnschedulable:

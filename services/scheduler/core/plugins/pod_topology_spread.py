@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Protocol
 from pybernetes.api.core_v1 import Pod, TopologySpreadConstraint
 from pybernetes.machinery import labels
 from pybernetes.machinery.labels import Selector
+from pybernetes.machinery.well_known import HOSTNAME, ZONE
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 
@@ -27,7 +28,6 @@ from .taint_toleration import TaintToleration
 if TYPE_CHECKING:
     from ..columns.domains import DomainCounter
 
-HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 
 DEFAULTS = (
     TopologySpreadConstraint(

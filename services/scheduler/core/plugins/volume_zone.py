@@ -5,14 +5,16 @@ Source: kube-scheduler plugin of the same name.
 
 from collections.abc import Hashable
 
+from pybernetes.machinery import well_known
+
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..volumes import Volumes
 
 LABELS = {
-    "failure-domain.beta.kubernetes.io/zone": "topology.kubernetes.io/zone",
-    "failure-domain.beta.kubernetes.io/region": "topology.kubernetes.io/region",
-    "topology.kubernetes.io/zone": "topology.kubernetes.io/zone",
-    "topology.kubernetes.io/region": "topology.kubernetes.io/region",
+    well_known.BETA_ZONE: well_known.ZONE,
+    well_known.BETA_REGION: well_known.REGION,
+    well_known.ZONE: well_known.ZONE,
+    well_known.REGION: well_known.REGION,
 }
 """The topology labels of PVs and nodes, each mapped to its current name."""
 

@@ -9,6 +9,7 @@ from typing import Final
 
 import orjson
 
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from ... import trees
@@ -34,7 +35,6 @@ _CAPABILITIES: Final = frozenset(
 )
 _PROFILES: Final = ("Localhost", "RuntimeDefault")
 _APPARMOR: Final = "container.apparmor.security.beta.kubernetes.io/"
-_SECCOMP: Final = "seccomp.security.alpha.kubernetes.io/pod"
 _SECCOMP_OF_CONTAINER: Final = "container.seccomp.security.alpha.kubernetes.io/"
 _SELINUX_TYPES: Final = ("", "container_t", "container_init_t", "container_kvm_t")
 _SYSCTLS: Final = (
@@ -243,7 +243,7 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
     """Forbid disabling seccomp through the legacy annotations."""
     annotations = trees.members(metadata, "annotations")
     keys = (
-        _SECCOMP,
+        well_known.POD_SECCOMP,
         *(f"{_SECCOMP_OF_CONTAINER}{each.get('name')}" for each in parts.containers(spec)),
     )
     forbidden_annotations = sorted(

@@ -5,9 +5,9 @@ import msgspec
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
+from pybernetes.machinery import well_known
 from pybernetes.services.proxy.core.answers import decide
 from pybernetes.services.proxy.core.policy.model import gateway_fronts
-from pybernetes.services.proxy.core.service_routes import PROXY_NAME_LABEL
 from pybernetes.services.proxy.core.table import Front
 from pybernetes.services.proxy.core.zone import Zone
 
@@ -16,7 +16,7 @@ def gateway(number: int, hosts: str, proxy: str = CONTROLLER_NAME) -> Service:
     """Return a Service; a lower number is older."""
     metadata = {
         "creationTimestamp": f"2026-01-01T00:00:0{number}Z",
-        "labels": {PROXY_NAME_LABEL: proxy},
+        "labels": {well_known.PROXY_NAME: proxy},
         "annotations": {LOCALHOST_HOSTS: hosts, LOCALHOST_PORTS: "80=8080,81=99999"},
     }
     spec = {"clusterIP": f"10.96.1.{number}", "ports": [{"port": 80}]}

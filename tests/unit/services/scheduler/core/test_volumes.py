@@ -7,6 +7,7 @@ import pytest
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import CSINode, StorageClass, VolumeAttachment
+from pybernetes.machinery import well_known
 from pybernetes.rules import volumes as words
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
@@ -25,7 +26,7 @@ def cluster(*objects: Any) -> Cluster:
     cache = Cluster()
     for name in ("a", "b"):
         cache.set_node(node(name, labels={"kubernetes.io/hostname": name}))
-    for name, provisioner in (("standard", "disk"), ("manual", words.NO_PROVISIONER)):
+    for name, provisioner in (("standard", "disk"), ("manual", well_known.NO_PROVISIONER)):
         tree = {"metadata": {"name": name}, "provisioner": provisioner}
         delayed = {**tree, "volumeBindingMode": words.WAIT_FOR_FIRST_CONSUMER}
         cache.volumes.classes[name] = msgspec.convert(delayed, StorageClass)

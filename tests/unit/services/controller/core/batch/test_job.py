@@ -8,6 +8,7 @@ import pytest
 
 from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import (
     Adopt,
     Batch,
@@ -20,7 +21,7 @@ from pybernetes.services.controller.core.actions import (
 from pybernetes.services.controller.core.batch import indexes, orphan, ttl
 from pybernetes.services.controller.core.batch.backoff import Failures
 from pybernetes.services.controller.core.batch.job import Observed, reconcile
-from pybernetes.services.controller.core.batch.job_pods import FAILURES, INDEX, TRACKING, new_pod
+from pybernetes.services.controller.core.batch.job_pods import FAILURES, TRACKING, new_pod
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 OWNED = [{"apiVersion": "batch/v1", "kind": "Job", "name": "sum", "uid": "j", "controller": True}]
@@ -53,7 +54,10 @@ def pod(name: str, phase: str = "Running", **more: Any) -> Pod:
     meta = {"name": name, "namespace": "ns", "uid": name, "labels": {"job": "sum"}}
     meta |= {"ownerReferences": OWNED, "finalizers": [TRACKING], "annotations": {}}
     if "index" in more:
-        meta["annotations"] = {INDEX: str(more.pop("index")), FAILURES: str(more.pop("before", 0))}
+        meta["annotations"] = {
+            well_known.COMPLETION_INDEX: str(more.pop("index")),
+            FAILURES: str(more.pop("before", 0)),
+        }
     terminated = {"exitCode": more.pop("code", 0), "finishedAt": timestamp(more.pop("ended_s", -1))}
     statuses = [{"name": "c", "state": {"terminated": terminated}}]
     status = {"phase": phase} | ({"containerStatuses": statuses} if phase != "Running" else {})
@@ -110,10 +114,10 @@ def test_new_pod_has_an_owner_reference_and_the_tracking_finalizer() -> None:
 def test_indexed_pod_has_its_index_in_name_hostname_and_env() -> None:
     created = new_pod(job(completionMode="Indexed", backoffLimitPerIndex=1), 7)
     assert created["metadata"]["generateName"] == "sum-7-"
-    assert created["metadata"]["annotations"] == {INDEX: "7", FAILURES: "0"}
-    assert created["metadata"]["labels"][INDEX] == "7"
+    assert created["metadata"]["annotations"] == {well_known.COMPLETION_INDEX: "7", FAILURES: "0"}
+    assert created["metadata"]["labels"][well_known.COMPLETION_INDEX] == "7"
     assert created["spec"]["hostname"] == "sum-7"
-    source = {"fieldRef": {"fieldPath": f"metadata.labels['{INDEX}']"}}
+    source = {"fieldRef": {"fieldPath": f"metadata.labels['{well_known.COMPLETION_INDEX}']"}}
     variable = {"name": "JOB_COMPLETION_INDEX", "valueFrom": source}
     assert created["spec"]["containers"] == [{"name": "c", "env": [variable]}]
 

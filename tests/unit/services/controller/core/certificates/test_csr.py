@@ -13,6 +13,7 @@ from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import FakeClock
 from pybernetes.contracts import signers
+from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import Action, Delete, Patch, RecheckAt
 from pybernetes.services.controller.core.certificates import approval, cleaning, requests, signing
 from tests.support.certificate_requests import private_key, request_tree
@@ -43,49 +44,53 @@ def request(
 @pytest.mark.parametrize(
     ("signer", "csr", "error"),
     [
-        (requests.API_CLIENT, request("anna"), ""),
+        (well_known.CLIENT_SIGNER, request("anna"), ""),
         (
-            requests.API_CLIENT,
+            well_known.CLIENT_SIGNER,
             request("anna", usages=SERVER),
             "invalid usage for client certificate: server auth",
         ),
         (
-            requests.API_CLIENT,
+            well_known.CLIENT_SIGNER,
             request("anna", usages=["digital signature"]),
             "missing required usage for client certificate: client auth",
         ),
-        (requests.NODE_CLIENT, request("system:node:n", "system:nodes", usages=NODE), ""),
         (
-            requests.NODE_CLIENT,
+            well_known.KUBELET_CLIENT_SIGNER,
+            request("system:node:n", "system:nodes", usages=NODE),
+            "",
+        ),
+        (
+            well_known.KUBELET_CLIENT_SIGNER,
             request("system:node:n", "devs", usages=NODE),
             "subject organization is not system:nodes",
         ),
         (
-            requests.NODE_CLIENT,
+            well_known.KUBELET_CLIENT_SIGNER,
             request("system:node:n", "system:nodes", usages=NODE, hosts=["n"]),
             "DNS subjectAltNames are not allowed",
         ),
         (
-            requests.NODE_CLIENT,
+            well_known.KUBELET_CLIENT_SIGNER,
             request("n", "system:nodes", usages=NODE),
             "subject common name does not begin with system:node:",
         ),
         (
-            requests.NODE_SERVING,
+            well_known.KUBELET_SERVING_SIGNER,
             request("system:node:n", "system:nodes", usages=SERVER, hosts=["10.0.0.1"]),
             "",
         ),
         (
-            requests.NODE_SERVING,
+            well_known.KUBELET_SERVING_SIGNER,
             request("system:node:n", "system:nodes", usages=SERVER),
             "DNS or IP subjectAltName is required",
         ),
         (
-            requests.NODE_SERVING,
+            well_known.KUBELET_SERVING_SIGNER,
             request("system:node:n", "system:nodes", usages=NODE, hosts=["n"]),
             "usages did not match [digital signature key encipherment server auth]",
         ),
-        (requests.LEGACY, request("anybody", usages=["code signing"]), ""),
+        (well_known.LEGACY_SIGNER, request("anybody", usages=["code signing"]), ""),
     ],
 )
 def test_signer_validates_names_and_usages(

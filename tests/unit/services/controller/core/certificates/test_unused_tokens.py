@@ -6,16 +6,16 @@ from typing import Any
 import msgspec
 
 from pybernetes.api.core_v1 import Secret
+from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import Action, Delete, Patch, RecheckAt
 from pybernetes.services.controller.core.certificates import unused_tokens
-from pybernetes.services.controller.core.certificates.unused_tokens import INVALID_SINCE, LAST_USED
 
 NOW = datetime(2026, 6, 1, tzinfo=UTC)
 LATER = RecheckAt(NOW + unused_tokens.CHECK_AFTER)
 
 
 def secret(created: str = "2020-01-01T00:00:00Z", **labels: str) -> Secret:
-    label_keys = {"used": LAST_USED, "invalid": INVALID_SINCE}
+    label_keys = {"used": well_known.TOKEN_LAST_USED, "invalid": well_known.TOKEN_INVALID_SINCE}
     labeled = {label_keys[key]: day for key, day in labels.items()}
     metadata = {"name": "t", "creationTimestamp": created, "labels": labeled}
     return msgspec.convert({"metadata": metadata}, Secret)
@@ -29,7 +29,7 @@ def reconcile(token_secret: Secret, **more: Any) -> list[Action]:
 def test_unused_token_is_invalidated_then_deleted_a_year_later() -> None:
     patch, recheck = reconcile(secret(used="2025-05-01"))
     assert isinstance(patch, Patch)
-    assert patch.tree == {"metadata": {"labels": {INVALID_SINCE: "2026-06-01"}}}
+    assert patch.tree == {"metadata": {"labels": {well_known.TOKEN_INVALID_SINCE: "2026-06-01"}}}
     assert recheck == LATER
     assert reconcile(secret(invalid="2025-06-02")) == [LATER]
     old = secret(invalid="2025-05-31")

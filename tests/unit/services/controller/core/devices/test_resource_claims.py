@@ -8,11 +8,12 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
+from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.devices import claims, pod_claims
 
 TERMINATING = {"deletionTimestamp": datetime(2026, 1, 1, tzinfo=UTC)}
-WITH_FINALIZER = {"finalizers": ["other", claims.FINALIZER]}
+WITH_FINALIZER = {"finalizers": ["other", well_known.DRA_FINALIZER]}
 OWNED = {
     "ownerReferences": [
         {"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": "web", "controller": True}

@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions
-from pybernetes.rules.node_labels import ZONE
+from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import tree_of
 from pybernetes.services.controller.core.networking.hints import hinted, zone_shares
 
@@ -62,7 +62,7 @@ def test_auto_hints_are_proportional_to_zone_cpu_unless_overloaded(
 def test_zone_weights_count_only_ready_worker_nodes() -> None:
     def node(zone: str, cpu: str, ready: str = "True", **labels: str) -> Node:
         status = {"allocatable": {"cpu": cpu}, "conditions": [{"type": "Ready", "status": ready}]}
-        tree = {"metadata": {"labels": {ZONE: zone, **labels}}, "status": status}
+        tree = {"metadata": {"labels": {well_known.ZONE: zone, **labels}}, "status": status}
         return msgspec.convert(tree, Node)
 
     nodes = [node("a", "3"), node("b", "1000m"), node("b", "8", "False")]

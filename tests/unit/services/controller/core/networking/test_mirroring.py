@@ -7,6 +7,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import Action, Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.networking import endpoints, mirroring
 from pybernetes.services.controller.core.networking.mirroring import Observed, reconcile
@@ -78,7 +79,7 @@ def test_change_patches_the_existing_slice() -> None:
     ("meta", "spec"),
     [
         ({}, {"selector": {"app": "db"}}),
-        ({"labels": {mirroring.SKIP: "true"}}, {}),
+        ({"labels": {well_known.SKIP_MIRROR: "true"}}, {}),
         ({"annotations": {endpoints.LEADER: "{}"}}, {}),
     ],
 )

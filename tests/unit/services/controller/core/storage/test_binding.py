@@ -8,6 +8,7 @@ import pytest
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.storage import claims, reclaiming
@@ -206,7 +207,7 @@ def test_selected_node_is_cleared_if_it_has_no_local_volumes() -> None:
     [
         (None, {}, "ProvisioningFailed", 'storageclass.storage.k8s.io "standard" not found'),
         (
-            storage_class(volumes.NO_PROVISIONER),
+            storage_class(well_known.NO_PROVISIONER),
             {},
             "ProvisioningFailed",
             "no volume plugin matched name: kubernetes.io/no-provisioner",

@@ -8,6 +8,7 @@ import pytest
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.storage import (
@@ -46,15 +47,15 @@ def volume(size: str = "1Gi", *, provisioner: str = "", **spec: Any) -> Persiste
 @pytest.mark.parametrize(
     ("pvc", "is_used", "finalizers"),
     [
-        (claim(), True, [protection.PVC_FINALIZER]),
-        (claim(finalizers=[protection.PVC_FINALIZER]), False, "as before"),
+        (claim(), True, [well_known.PVC_FINALIZER]),
+        (claim(finalizers=[well_known.PVC_FINALIZER]), False, "as before"),
         (
-            claim(finalizers=["x", protection.PVC_FINALIZER], deletionTimestamp=DELETED_AT),
+            claim(finalizers=["x", well_known.PVC_FINALIZER], deletionTimestamp=DELETED_AT),
             False,
             ["x"],
         ),
         (
-            claim(finalizers=[protection.PVC_FINALIZER], deletionTimestamp=DELETED_AT),
+            claim(finalizers=[well_known.PVC_FINALIZER], deletionTimestamp=DELETED_AT),
             True,
             "as before",
         ),
@@ -65,7 +66,7 @@ def test_deleted_pvc_keeps_its_finalizer_while_in_use(
     pvc: PersistentVolumeClaim, is_used: bool, finalizers: Any
 ) -> None:
     actions = list(
-        protection.reconcile(protection.Observed(pvc, protection.PVC_FINALIZER, is_used))
+        protection.reconcile(protection.Observed(pvc, well_known.PVC_FINALIZER, is_used))
     )
     expected = [Patch(pvc, {"metadata": {"finalizers": finalizers}})]
     assert actions == ([] if finalizers == "as before" else expected)
