@@ -17,6 +17,10 @@ test runs each pairing of ours with grpc.aio's. A call costs 230 us of CPU with 
     await channel.close()
 
 `light` marks handlers that need no task. `ServerConnection` is HTTP/2 alone, for other protocols.
+
+Framing is libnghttp2's (ADR 12). grpcio supplies types and status codes, and is the alternative
+transport (ADR 27). For failover, `connector.py` reads the API servers from a file, and leaves one
+that is silent.
 """
 
 from importlib import import_module

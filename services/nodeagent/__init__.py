@@ -3,4 +3,26 @@
 Owns the node's containers, their volumes and logs, its Node object and its Lease. Calls the API
 server and the container runtime. Never decides where a pod runs, never writes another node's
 objects.
+
+Below `__main__` and `app`, which wires the parts together, the layers are, from the top:
+
+    http, servicers             the kubelet API and gRPC
+    node                        registration, heartbeat, statistics and eviction
+    pods                        one worker for each pod, with its probes and hooks
+    devices, volumes            what a pod needs before it starts
+    runtime                     processes, Docker or CRI behind one protocol
+    cgroups, images             resource limits; pulling and unpacking
+    host                        disks, mounts and privileges
+    boundaries, uninterrupted   errors and cancellation
+    config, core                flags; pure decisions such as `core/pods/decide.py`
+
+Without a container engine, images are overlay layers that a cluster's nodes share under file locks
+(ADR 23). A DRA claim's preparation is recorded on disk before the driver is called.
+
+The agent connects pods to a bridge (ADR 24), and publishes their host ports on its Node, for the
+proxy to listen on (ADR 25). In a rootless cluster, one process holds the network namespaces and
+creates sockets in them for the services (`runtime/process/network_holder.py`, ADR 29).
+
+`simulated` is a second program on top of these layers, for nodes that run nothing. There a pod's
+state is a function of its spec, its status, the settings and the time.
 """

@@ -1,1 +1,5 @@
-"""Backup, restore and quorum recovery. See docs/backup.md."""
+"""Backup, restore and quorum recovery. See docs/backup.md.
+
+A backup is one verified archive. A restore starts a new epoch, which fences the former control
+plane.
+"""

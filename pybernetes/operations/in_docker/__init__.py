@@ -2,4 +2,6 @@
 
 Commands run in the container through `docker exec`. On the host, the data directory names the
 container and holds copies of the admin credentials. The host side uses nothing specific to Linux.
+
+One published port tunnels all of the container's loopback ports to the host's.
 """
