@@ -4,6 +4,7 @@ import argparse
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs, hints
@@ -70,8 +71,6 @@ def _console(arguments: argparse.Namespace) -> int:
 
 def _admin(spec: ClusterSpec) -> "Access":
     """Use the files in pki/, not the kubeconfig's copies: clients reload them after a renewal."""
-    from tempfile import TemporaryDirectory
-
     from pybernetes.client.kubeconfig import Access, KubeconfigError, load
 
     from .why.scheduling import admin_files

@@ -6,6 +6,7 @@ import os
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery import releases
+from pybernetes.operations.envtest import assets
 
 from .arguments import Commands
 
@@ -20,8 +21,6 @@ def add_command(commands: Commands) -> None:
 
 
 def _envtest(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.envtest import assets
-
     try:  # setup-envtest's "!" asks for the newest patch release
         release = releases.Release(releases.minor_of(arguments.version.removesuffix("!")))
     except ValueError as error:

@@ -1,17 +1,22 @@
 """The command `pybernetes explore`."""
 
 import argparse
+import gc
 import os
 import shlex
+import signal
 import sys
+import traceback
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 
 from pybernetes.cluster.spec import RELEASE, ClusterError
 from pybernetes.machinery import releases
+from pybernetes.testbed.core.report import Outcome
 
 from .arguments import Commands, CommaSeparated, seconds
 
@@ -104,8 +109,6 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
 
 
 def _explore(arguments: argparse.Namespace) -> int:
-    import traceback
-
     from pybernetes.testbed import junit
     from pybernetes.testbed.explore.scenario import ExploreError
 
@@ -135,8 +138,6 @@ def _explore(arguments: argparse.Namespace) -> int:
 
 def exit_code(report: "Report", *, must_complete: bool) -> int:
     """Return 1 for findings, else 3 if plans lack a result that they must have, else 0."""
-    from pybernetes.testbed.core.report import Outcome
-
     if report.findings:
         return 1
     has_errors = any(each.outcome is Outcome.ERROR for each in report.results)
@@ -149,9 +150,6 @@ def _report(arguments: argparse.Namespace) -> "Report":
             f"explore needs Linux, and this is {sys.platform}; run it in a container"
         )
     import asyncio
-    import gc
-    import signal
-    from dataclasses import fields, replace
 
     import uvloop
 

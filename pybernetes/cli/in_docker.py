@@ -13,6 +13,7 @@ from tempfile import TemporaryFile
 from pybernetes.cluster import data_dirs, hints, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
 from pybernetes.operations.backup import locations
+from pybernetes.operations.backup.destinations import Directory
 from pybernetes.operations.in_docker import container as containers
 from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
@@ -147,8 +148,6 @@ def _load(container: Container, arguments: argparse.Namespace, _: list[str]) -> 
 
 
 def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
-    from pybernetes.operations.backup.destinations import Directory
-
     spec = replace(existing(arguments), name=containers.name_of(container.directory))
     location, name = backup.archive_location(spec, arguments.destination or os.curdir)
     if location.startswith(locations.S3):

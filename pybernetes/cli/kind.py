@@ -16,6 +16,7 @@ from typing import Any, NoReturn
 from pybernetes.cluster import data_dirs, hints, kubeconfig, preflight, rootless, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component.rpc.transports import VARIABLE, Pair
+from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import durations, releases
 from pybernetes.operations import status
 from pybernetes.operations.kind import kubeconfigs, sudo
@@ -371,7 +372,6 @@ def _version(arguments: Arguments) -> None:
 
 def _version_line() -> str:
     from pybernetes import __version__
-    from pybernetes.formats.platforms import go_architecture
 
     return (
         f"kind v{KIND_VERSION} pybernetes-{__version__} linux/{go_architecture(platform.machine())}"

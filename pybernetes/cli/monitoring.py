@@ -6,6 +6,7 @@ from typing import Final
 
 from pybernetes.cluster import data_dirs, plan
 from pybernetes.cluster.spec import LOOPBACK, ClusterError
+from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.names import PORT_MAX
 
 from .arguments import Commands, control_plane
@@ -30,7 +31,6 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     import asyncio
 
     from pybernetes.client.kubeconfig import KubeconfigError
-    from pybernetes.machinery.errors import ApiError
     from pybernetes.operations.monitoring import account, configuration
     from pybernetes.operations.monitoring.configuration import CA, TOKEN
     from pybernetes.operations.monitoring.directory import Directory, check_path

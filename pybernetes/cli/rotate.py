@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from pybernetes.cluster import hints
-from pybernetes.cluster.pki import renewal
+from pybernetes.cluster.pki import phases, renewal, rotation_state
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError
 
@@ -46,7 +46,6 @@ def add_command(commands: Commands) -> None:
 
 
 def _start(arguments: argparse.Namespace) -> int:
-    from pybernetes.cluster.pki import phases, rotation_state
     from pybernetes.operations.rotation import dependents
 
     spec = _control_plane(arguments)

@@ -7,8 +7,9 @@ from dataclasses import asdict
 import orjson
 
 from pybernetes.cluster import control, hints, plan
-from pybernetes.cluster.pki import renewal
+from pybernetes.cluster.pki import phases, renewal, rotation_state
 from pybernetes.operations import status
+from pybernetes.operations.backup import history
 from pybernetes.operations.machines import local
 
 from .arguments import Commands, existing, own_clusters, require_control_plane, run_async
@@ -30,9 +31,6 @@ def _status(arguments: argparse.Namespace) -> int:
             print(others.lstrip(), file=sys.stderr)
         local.require_member(spec)
         return 1
-    from pybernetes.cluster.pki import phases, rotation_state
-    from pybernetes.operations.backup import history
-
     rotation = rotation_state.load(spec)
     backups = history.read(spec)
     expiry, urls, reports, machines = renewal.expiry(spec), status.urls(spec), {}, {}

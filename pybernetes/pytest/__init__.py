@@ -10,6 +10,7 @@ annotations. docs/testing.md has an example of everything.
 """
 
 import sys
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -65,6 +66,4 @@ def __getattr__(name: str) -> Any:
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     require_unix()
-    from importlib import import_module
-
     return getattr(import_module(f".{_MODULES[name]}", __name__), name)

@@ -24,7 +24,7 @@ from pybernetes.testbed import accounts
 from pybernetes.testbed.manifests import Manifest, objects
 from pybernetes.testbed.operator import is_listening
 
-from . import forms, in_docker, teardown, waiting
+from . import forms, helm, in_docker, teardown, waiting
 
 WAIT_S = 30.0
 SETTLE_S = 60.0
@@ -300,8 +300,6 @@ class Namespace(Generic[C]):
         What it installs outside the namespace, such as CRDs, is deleted after the test. Skips the
         test if helm is not installed. Raises CommandError on a non-zero exit code.
         """
-        from . import helm
-
         words = forms.words("helm", arguments, stdin)
         if helm.CREATING.isdisjoint(words):
             return await self._run("helm", words, stdin, HELM_S)

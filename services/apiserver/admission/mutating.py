@@ -7,14 +7,18 @@ from ..writing.admission_chain import Mutating
 from .limit_ranger import LimitRanger
 from .namespace_lifecycle import OpenNamespaces
 from .networking import DefaultIngressClass
-from .placement import PodTopologyLabels, TaintNodesByCondition
+from .placement import PodNodeSelector, PodTopologyLabels, TaintNodesByCondition
 from .policies import MutatingAdmissionPolicy
 from .priority import Priority
 from .runtime_class import RuntimeClass
 from .service_account import ServiceAccount
 from .settings import Settings
 from .storage import DefaultStorageClass, StorageObjectInUseProtection
-from .tolerations import DefaultTolerationSeconds
+from .tolerations import (
+    DefaultTolerationSeconds,
+    ExtendedResourceToleration,
+    PodTolerationRestriction,
+)
 from .vertical_scaling import VerticalScaling
 from .webhooks import MutatingWebhooks
 
@@ -35,19 +39,13 @@ def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
 
         yield AlwaysPullImages()
     if "PodNodeSelector" in enabled:
-        from .placement import PodNodeSelector
-
         yield PodNodeSelector(caches, settings.configurations.get("PodNodeSelector") or {})
     yield Priority(caches)
     yield DefaultTolerationSeconds(settings.toleration_s, settings.controlled_toleration_s)
     if "PodTolerationRestriction" in enabled:
-        from .tolerations import PodTolerationRestriction
-
         toleration_config = settings.configurations.get("PodTolerationRestriction") or {}
         yield PodTolerationRestriction(caches, toleration_config)
     if "ExtendedResourceToleration" in enabled:
-        from .tolerations import ExtendedResourceToleration
-
         yield ExtendedResourceToleration()
     yield DefaultStorageClass(caches)
     yield StorageObjectInUseProtection()

@@ -17,7 +17,9 @@ from .limit_ranger import LimitRanger
 from .loopback_endpoints import LoopbackEndpoints
 from .namespace_lifecycle import ImmortalNamespaces
 from .network_policies import NetworkPolicyEnforcement
+from .networking import DenyServiceExternalIPs
 from .node_restriction import NodeRestriction
+from .placement import LimitPodHardAntiAffinityTopology, PodNodeSelector
 from .pod_resize import PodResizeValidator
 from .pod_security import PodSecurity
 from .policies import ValidatingAdmissionPolicy
@@ -29,6 +31,7 @@ from .role_escalation import RoleEscalation
 from .runtime_class import RuntimeClass
 from .settings import Settings
 from .storage import PersistentVolumeClaimResize
+from .tolerations import PodTolerationRestriction
 from .webhooks import ValidatingWebhooks
 
 
@@ -47,8 +50,6 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
 
         yield NamespaceExists(caches)
     if "LimitPodHardAntiAffinityTopology" in enabled:
-        from .placement import LimitPodHardAntiAffinityTopology
-
         yield LimitPodHardAntiAffinityTopology()
     yield LimitRanger(caches)
     yield NodeRestriction(caches, settings.authorizers)
@@ -64,13 +65,9 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         yield images
     yield PodSecurity(caches, clock, configurations.get("PodSecurity") or {}, settings.minor)
     if "PodNodeSelector" in enabled:
-        from .placement import PodNodeSelector
-
         yield PodNodeSelector(caches, configurations.get("PodNodeSelector") or {})
     yield Priority(caches)
     if "PodTolerationRestriction" in enabled:
-        from .tolerations import PodTolerationRestriction
-
         yield PodTolerationRestriction(caches, configurations.get("PodTolerationRestriction") or {})
     if "EventRateLimit" in enabled:
         from .event_rate_limit import EventRateLimit
@@ -99,8 +96,6 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
 
 def _networking(caches: Caches, settings: Settings) -> Iterator[Validating]:
     if "DenyServiceExternalIPs" in settings.enabled:
-        from .networking import DenyServiceExternalIPs
-
         yield DenyServiceExternalIPs()
     if not settings.is_rootless:
         yield LoopbackEndpoints()

@@ -15,7 +15,7 @@ from ..core.auth.authorization_settings import MODES, REVIEWS, WEBHOOK, Mode, We
 from ..core.auth.grants import ALL, Access, PathGrant, ResourceGrant, Verdict
 from ..core.resource import Requester
 from ..settings.options import DEFAULT_MODES, AuthorizationOptions
-from ..settings.settings_file import ReloadedSettings
+from ..settings.settings_file import ReloadedSettings, load, raise_if_invalid
 from ..storage.cache import Caches
 from .authz import Authorizer, Authorizers, Permissions
 from .nodes import Nodes
@@ -129,7 +129,6 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
 
 
 def _from_file(options: AuthorizationOptions) -> list[Mode]:
-    from ..settings.settings_file import load, raise_if_invalid
     from .expressions import compiled
 
     file = options.authorization_config

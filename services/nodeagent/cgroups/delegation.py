@@ -5,6 +5,7 @@ module before anything slow. Source: systemd's CGROUP_DELEGATION.md.
 """
 
 import os
+import pwd
 import re
 from pathlib import Path
 from typing import Final
@@ -47,8 +48,6 @@ def user_bus() -> Path:
 
 def is_lingering() -> bool:
     """Return whether this user's systemd instance keeps running after logout."""
-    import pwd
-
     try:
         return os.path.exists(f"/var/lib/systemd/linger/{pwd.getpwuid(os.geteuid()).pw_name}")
     except KeyError:

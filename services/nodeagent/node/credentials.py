@@ -11,6 +11,7 @@ from pathlib import Path
 
 import grpc
 
+from pybernetes.client import kubeconfig
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError, overlaid
@@ -68,8 +69,6 @@ def with_cluster_settings(config: Config) -> Config:
     source = kubeconfig_path if kubeconfig_path.exists() else config.bootstrap_kubeconfig
     if source is None or config.tls_cert is not None:
         return config
-    from pybernetes.client import kubeconfig
-
     try:
         settings = kubeconfig.node_settings(source)
     except kubeconfig.KubeconfigError as error:

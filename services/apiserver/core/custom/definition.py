@@ -15,6 +15,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from . import approval
+from .versions import Versions
 
 if TYPE_CHECKING:
     from .versions import Versions, WebhookConverter
@@ -149,8 +150,6 @@ class Definition:
     def objects(self) -> "Versions":
         """The compiled schemas and conversion of all versions, built on first use."""
         if self._objects is None:
-            from .versions import Versions
-
             self._objects = Versions(self.tree()["spec"], self.converter)
         return self._objects
 

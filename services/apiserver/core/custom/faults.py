@@ -8,6 +8,7 @@ Source: kube-openapi pkg/validation/validate, Kubernetes staging/src/k8s.io/apie
 pkg/apiserver/validation/{validation,ratcheting}.go.
 """
 
+import json
 from dataclasses import field
 from typing import Any, Final
 
@@ -244,6 +245,4 @@ def _best(results: list[_Result]) -> _Result:
 
 
 def _json(value: Any) -> str:
-    import json
-
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"))

@@ -14,6 +14,7 @@ from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..rules.certificate_rules import chain_fault
 from . import approval
 from .definition import Definition, Names
 
@@ -113,8 +114,6 @@ def _is_valid_bundle(bundle: str) -> bool:
     """Return whether a base64 CA bundle is valid or empty."""
     if not bundle:
         return True
-    from ..rules.certificate_rules import chain_fault
-
     return not chain_fault(base64.b64decode(bundle))
 
 

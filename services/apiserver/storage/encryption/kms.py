@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 import grpc
+from google.protobuf.message import DecodeError
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
@@ -178,8 +179,6 @@ class Kms:
 
 
 def _parsed(data: bytes) -> pb.EncryptedObject:
-    from google.protobuf.message import DecodeError
-
     try:
         return pb.EncryptedObject.FromString(data)
     except DecodeError as error:

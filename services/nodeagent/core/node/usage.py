@@ -129,11 +129,3 @@ def proportional_bytes(rollup: str) -> int:
         if line.startswith("Pss:"):
             return int(line.split()[1]) << 10
     return 0
-
-
-def resident_bytes(status: str) -> int:
-    """Return the resident set size (RSS) from /proc/PID/status."""
-    for line in status.splitlines():
-        if line.startswith("VmRSS:"):
-            return int(line.split()[1]) << 10
-    return 0

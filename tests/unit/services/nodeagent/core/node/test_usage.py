@@ -69,7 +69,6 @@ def test_node_cpu_and_memory_and_process_memory_are_parsed() -> None:
     meminfo = "MemTotal:  1000 kB\nMemFree:  100 kB\nMemAvailable:  400 kB\n"
     assert usage.node_memory_bytes(meminfo) == 600 * 1024
     assert usage.proportional_bytes("55d-7ff [rollup]\nRss: 90 kB\nPss:  12 kB\n") == 12 * 1024
-    assert usage.resident_bytes("Name:\tpython\nVmRSS:\t  90 kB\n") == 90 * 1024
 
 
 def test_accumulated_cpu_time_keeps_that_of_ended_runs() -> None:
