@@ -1,11 +1,22 @@
 # The manual as a site: `make docs`.
 site_name: Pybernetes
 site_dir: dist/site
-hooks: [tools/docs_site.py]
+hooks: [tools/docs_site.py, tools/docs_commands.py]
 theme:
   name: material
   font: false
-  features: [navigation.tabs, navigation.sections, content.code.copy]
+  logo: icon.svg
+  favicon: icon.svg
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      primary: white
+      toggle: {icon: material/weather-night, name: Switch to dark mode}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      primary: black
+      toggle: {icon: material/weather-sunny, name: Switch to light mode}
+  features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy]
 plugins:
   - search
   - mkdocstrings:

@@ -13,6 +13,7 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[1]
 DOCS = ROOT / "docs"
+LOGO = ROOT / "pybernetes/console/static/icon.svg"
 LINK = re.compile(r"(?<=\]\()[^):#\s]+(?=[)#])")
 """The path of a relative link."""
 CODE = re.compile(r"`[^`\n]+`")
@@ -31,6 +32,7 @@ def site_path(path: Path) -> str:
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
+    files.append(File.generated(config, LOGO.name, abs_src_path=str(LOGO)))
     pages = list(files.documentation_pages())
     for page in pages:  # the list grows as linked pages are discovered
         for link in LINK.findall(page.content_string):
@@ -45,6 +47,8 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    if page.is_top_level:  # its sidebar would list only itself
+        page.meta["hide"] = ["navigation"]
     # In a table, GitHub needs a pipe in code to be escaped; MkDocs would show the backslash.
     markdown = CODE.sub(lambda code: code[0].replace("\\|", "|"), markdown)
     directory = os.path.dirname(page.file.src_uri) or "."
