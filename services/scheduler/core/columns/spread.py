@@ -4,9 +4,10 @@ import math
 
 import numpy as np
 
+from pybernetes.machinery.well_known import HOSTNAME
+
 from ..framework import SCORE_MAX, PodInfo
 from ..plugins.pod_topology_spread import (
-    HOSTNAME,
     MISSING_LABEL,
     SKEW_EXCEEDED,
     Constraint,
