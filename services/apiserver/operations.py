@@ -20,14 +20,14 @@ from .auth.authn import User
 from .auth.reviews import Reviews
 from .auth.tokens import TokenRequests
 from .backends.sealed_logs import SealedLogs
-from .core import trees
+from .core import meta, trees
 from .core.custom.kind import CustomResource
 from .core.request_notes import warn_on_error
 from .core.resources import pods
 from .core.served_resources import ServedResources, check_verb
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
-from .core.writing import deletion, meta, scale
+from .core.writing import deletion, scale
 from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection

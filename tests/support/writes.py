@@ -14,9 +14,9 @@ from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import equality, normalise, scheme, validate
-from pybernetes.services.apiserver.core import strategies
+from pybernetes.services.apiserver.core import meta, strategies
 from pybernetes.services.apiserver.core.resource import Context
-from pybernetes.services.apiserver.core.writing import meta, validation
+from pybernetes.services.apiserver.core.writing import validation
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 CONTAINER = {"name": "c", "image": "nginx:1.25"}

@@ -19,7 +19,7 @@ FIXED_KEYS = {
     "pybernetes/schema/": "built-in types and their fields",
     "pybernetes/transport/ca_bundles.py": "the process's own files",
     "services/apiserver/auth/expressions.py": "our own variable names",
-    "services/apiserver/core/admission/expressions.py": "a bool",
+    "services/apiserver/core/rules/expressions.py": "a bool",
     "services/apiserver/storage/allocation.py": "16 sets of stored ServiceCIDRs",
     "services/apiserver/wire/encoding.py": "built-in resources",
     "services/apiserver/wire/protobuf.py": "built-in types",

@@ -12,8 +12,8 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.types import Type
 
 from ..core import strategies, trees
-from ..core.admission.expressions import Fault
 from ..core.admission.policies.mutating import MutatingPolicy
+from ..core.rules.expressions import Fault
 from ..wire.decode import FieldValidation, normalised
 from ..writing.admission_chain import Attributes
 from ..writing.decision_runner import run_decision

@@ -6,7 +6,7 @@ from pybernetes.machinery import errors, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
-from ..core.auth import account_volumes
+from ..core.resources import account_volumes
 from ..core.watching.selection import Selection
 from ..storage import paths
 from ..storage.cache import Caches

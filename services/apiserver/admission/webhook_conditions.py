@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json
 
 from ..auth.authz import Authorizers
 from ..core import trees
-from ..core.admission.expressions import CONDITIONS_BUDGET, Compiler, Fault, Run, is_met
+from ..core.rules.expressions import CONDITIONS_BUDGET, Compiler, Fault, Run, is_met
 from ..writing.admission_chain import Attributes
 from ..writing.decision_runner import run_decision
 from .policy_authorizer import AuthorizerChecks

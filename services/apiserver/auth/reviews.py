@@ -11,11 +11,10 @@ from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.errors import BadRequest, Unauthorized
 from pybernetes.machinery.resource import Json, Resource
 
-from ..core import trees
+from ..core import meta, trees
 from ..core.auth import review_rules
 from ..core.auth.accesses import from_resource_attributes
 from ..core.auth.grants import Access, Grant, PathGrant, ResourceGrant
-from ..core.writing import meta
 from .authn import Authenticators, User
 from .authz import Authorizers
 

@@ -21,8 +21,8 @@ from pybernetes.primitives.memo import BoundedCache
 
 from ..core import trees
 from ..core.auth import claims as tokens
-from ..core.auth.account_volumes import TOKEN_LIFETIME_S
 from ..core.auth.claims import Claims, Ref
+from ..core.resources.account_volumes import TOKEN_LIFETIME_S
 from ..core.rules import checks
 from ..core.served_resources import ServedResources
 from ..core.watching.entry import Entry

@@ -11,12 +11,11 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.transport.tasks import TaskGroup
 
-from ..core import trees
+from ..core import meta, trees
 from ..core.auth import default_roles
 from ..core.auth.default_roles import GROUP, DefaultObject
 from ..core.served_resources import ServedResources
 from ..core.watching.entry import Entry
-from ..core.writing import meta
 from ..storage import paths
 from ..storage.cache import Caches
 from ..writing.ownership import Ownership, set_managed_fields

@@ -5,7 +5,6 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/discovery, and KEP
 
 import base64
 import hashlib
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
@@ -14,12 +13,10 @@ import orjson
 from pybernetes.machinery.resource import Json, Resource
 
 from .aggregation.descriptions import GroupVersionDiscovery
-from .aggregation.registration import VERSION_PRIORITY, group_priority
+from .aggregation.registration import VERSION_PRIORITY, group_priority, version_key
 from .custom.kind import CustomResource
 from .writing import convert
 
-_STABILITY = {None: 2, "beta": 1, "alpha": 0}
-_VERSION = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
 _STORED_AS = {
     "CustomResourceDefinition": "v1beta1",
     "MutatingAdmissionPolicy": "v1beta1",
@@ -224,15 +221,6 @@ def _of_version(version: str, served: Mapping[str, Served]) -> Json:
         "resources": [_aggregated(one) for _, one in sorted(served.items())],
         "freshness": "Current",
     }
-
-
-def version_key(version: str) -> tuple[int, int, int, str]:
-    """Return a key that sorts versions: v1beta1 < v1 < v2; unknown forms come first."""
-    match = _VERSION.fullmatch(version)
-    if match is None:
-        return (-1, 0, 0, version)
-    major, stability, minor = match.groups()
-    return (_STABILITY[stability], int(major), int(minor or 0), version)
 
 
 def _aggregate(groups: list[orjson.Fragment], version: str) -> Json:

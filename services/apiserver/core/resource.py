@@ -30,10 +30,10 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.entries import Manager
 from pybernetes.schema.types import Type
 
+from . import columns as cols
 from . import trees
+from .columns import Column
 from .rules.checks import Causes
-from .tables import columns as cols
-from .tables.columns import Column
 
 _ENVELOPE = ("apiVersion", "kind", "metadata")
 

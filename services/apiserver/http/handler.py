@@ -32,7 +32,7 @@ from ..core.auth.accesses import SELECTOR_VERBS, access_to, with_selectors
 from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
 from ..core.served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED, deprecation_warning
-from ..core.tables.table import check_include
+from ..core.table import check_include
 from ..core.watching import list_rules
 from ..core.writing.scale import Scales
 from ..filters.authorization import Filters

@@ -14,10 +14,9 @@ from pybernetes.primitives.cached import cached_property
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.scheme import ResourceType
 
-from ..core import strategies, trees
+from ..core import strategies, table, trees
 from ..core.custom.kind import CustomResource
 from ..core.resource import Strategy
-from ..core.tables import table
 from ..core.watching.entry import Encoding, Entry
 from ..core.watching.watch_cache import Delivery
 from ..core.writing import versions

@@ -13,8 +13,7 @@ from pybernetes.schema import typed
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
-from ..core import trees
-from ..core.writing import meta
+from ..core import meta, trees
 from ..core.writing.patch_errors import converted
 from ..wire import json_bodies, protobuf
 from ..wire.decode import Decoded, FieldValidation, read

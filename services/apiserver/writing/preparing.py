@@ -23,12 +23,12 @@ from pybernetes.schema.normalise import normalise
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.validate import validate, validate_update
 
-from ..core import strategies, trees
+from ..core import meta, strategies, trees
 from ..core.custom import finalizers
 from ..core.custom.kind import CustomResource
 from ..core.resource import Context, Requester, Strategy
 from ..core.warnings import object_warnings
-from ..core.writing import deletion, meta
+from ..core.writing import deletion
 from ..core.writing.validated_specs import ValidatedSpecs
 from ..core.writing.validation import Revise, check_create, check_update
 from ..wire.decode import FieldValidation

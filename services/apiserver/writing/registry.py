@@ -20,12 +20,12 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 
-from ..core import strategies, trees
+from ..core import meta, strategies, trees
 from ..core.custom.kind import CustomResource
 from ..core.request_notes import warn_on_error
 from ..core.resource import Requester
 from ..core.warnings import object_warnings
-from ..core.writing import deletion, meta, scale, versions
+from ..core.writing import deletion, scale, versions
 from ..wire.decode import FieldValidation, normalised
 from .admission_chain import Attributes, Chain, Stages
 from .apply_configurations import check_creatable, inconvertible

@@ -9,11 +9,10 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery.resource import Json, Resource
 
-from ...core import trees
+from ...core import meta, trees
 from ...core.aggregation import registration
 from ...core.served_resources import ServedResources
 from ...core.watching.selection import Selection
-from ...core.writing import meta
 from ...storage import paths
 from ...storage.cache import Caches
 from ...writing.registry import Options, Registry

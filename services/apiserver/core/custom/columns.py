@@ -15,7 +15,7 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import golang
 
-from ..tables.columns import AGE, NAME, Cell, Column, human_duration
+from ..columns import AGE, NAME, Cell, Column, human_duration
 from .jsonpath import JsonPath, JsonPathError, parse
 
 _AGE: Final[Json] = {

@@ -6,7 +6,7 @@ customresource_handler.go, defaultDeprecationWarning.
 
 from pybernetes.machinery.resource import Resource
 
-from ..discovery import version_key
+from ..aggregation.registration import version_key
 from .definition import Definition
 
 

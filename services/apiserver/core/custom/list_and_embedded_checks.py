@@ -15,10 +15,10 @@ from pybernetes.machinery import names
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json, Resource
 
+from .. import meta
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..writing import meta
 from .coercion import EMBEDDED
 
 Check = Callable[[Any, str, list[Cause]], None]

@@ -12,9 +12,9 @@ from pybernetes.primitives.cached import cached_property
 from pybernetes.schema.custom import CustomType
 
 from .. import trees
+from ..columns import Column
 from ..resource import Context, Strategy, selectable
 from ..rules.checks import Causes
-from ..tables.columns import Column
 from . import scaling
 from .definition import Version
 

@@ -8,11 +8,11 @@ from typing import ClassVar, Final
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import admission_rules, checks, webhook_rules
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 TIMEOUT_S_MAX: Final = 30
 NAME_LABELS_MIN: Final = 3

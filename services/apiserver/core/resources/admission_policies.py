@@ -10,14 +10,14 @@ from pybernetes.cel.types import BOOL, NULL, STRING
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import admission_rules, checks, condition_rules
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 if TYPE_CHECKING:
-    from ..admission.expressions import Compiler
+    from ..rules.expressions import Compiler
 
 AUDIT_ANNOTATIONS_MAX: Final = 20
 AUDIT_EXPRESSION_BYTES_MAX: Final = 5 * 1024
@@ -151,7 +151,7 @@ class ValidatingBindings(MutatingBindings):
 
 
 def _compiler(spec: Json, *, composes: bool) -> "Compiler":
-    from ..admission.expressions import Compiler  # lazy: CEL is slow to import
+    from ..rules.expressions import Compiler  # lazy: CEL is slow to import
 
     return Compiler(params=spec.get("paramKind") is not None, composes=composes)
 

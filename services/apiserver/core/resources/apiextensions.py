@@ -11,13 +11,13 @@ from typing import Any, Final
 from pybernetes.machinery import conditions, names, timestamps
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..custom import approval, crd_finalizer, schema_rules
 from ..custom.definition import FINALIZER
 from ..resource import Context, Strategy
 from ..rules import checks, webhook_rules
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 SELECTABLE_FIELDS_MAX: Final = 8
 WARNING_LENGTH_MAX: Final = 256

@@ -8,11 +8,11 @@ import base64
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import OBJECT_METADATA, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 GROUP_PRIORITY_MAX = 20_000
 VERSION_PRIORITY_MAX = 1_000

@@ -8,8 +8,8 @@ from typing import Any
 
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
-from ..tables import columns as cols
 from ..writing import convert
 
 _METRICS_SHOWN_MAX = 2

@@ -13,12 +13,12 @@ from typing import Any, ClassVar, Final
 from pybernetes.machinery import names, timestamps, well_known
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy, keep
 from ..rules import certificate_rules, checks
 from ..rules.checks import Causes
 from ..rules.condition_rules import STATUSES
-from ..tables import columns as cols
 
 EXPIRATION_S_MIN: Final = 600
 SIGNER_BYTES_MAX: Final = 571

@@ -8,11 +8,11 @@ from collections.abc import Iterable
 from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy, selectable
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 BYTES_MAX = 1024 * 1024
 """Limit on the total size of an object's values, as in Kubernetes."""

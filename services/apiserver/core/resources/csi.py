@@ -8,12 +8,12 @@ from typing import Any, Final
 from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
+from ..columns import Column
 from ..resource import OBJECT_METADATA, Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
-from ..tables.columns import Column
 
 NODE_ID_LENGTH_MAX: Final = 256
 METADATA_BYTES_MAX: Final = 256 * 1024

@@ -2,11 +2,11 @@
 
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from . import workloads
 from .podspec import default_template
 from .rollbacks import Workloads

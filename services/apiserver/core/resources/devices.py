@@ -7,11 +7,11 @@ from typing import Final
 
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import OBJECT_METADATA, Context, Strategy
 from ..rules import checks, device_rules
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .requirements import is_extended
 from .scheduling import validate_node_selector
 

@@ -12,11 +12,11 @@ from typing import Any, Final
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .containers import PROTOCOLS
 
 ENDPOINTS_MAX: Final = 1000

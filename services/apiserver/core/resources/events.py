@@ -12,12 +12,12 @@ from typing import Any, ClassVar, Final
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
+from ..columns import Column
 from ..resource import Strategy, selectable
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
-from ..tables.columns import Column
 from ..writing import convert
 
 WORD_BYTES_MAX: Final = 128

@@ -10,11 +10,11 @@ from typing import Any, Final
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 PRECEDENCE_MAX: Final = 10_000
 QUEUES_MAX: Final = 10_000_000

@@ -8,12 +8,12 @@ from pybernetes.formats import cron
 from pybernetes.machinery import conditions, names, timestamps
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
+from ..columns import Column
 from ..resource import Context, Strategy, selectable
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
-from ..tables.columns import Column
 from . import workloads
 from .job_specs import INDEXED, validate_job_spec
 from .job_status import validate_job_status

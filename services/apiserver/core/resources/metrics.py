@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 from pybernetes.machinery import durations, quantity, timestamps
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
-from ..tables import columns as cols
 
 VERSION: Final = "metrics.k8s.io/v1beta1"
 _NANOS: Final = 1_000_000_000

@@ -6,11 +6,11 @@ from typing import ClassVar
 from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy, keep
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from . import rollbacks
 
 FINALIZER = "kubernetes"

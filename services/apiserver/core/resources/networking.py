@@ -9,11 +9,11 @@ from typing import Final
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import OBJECT_METADATA, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 _DIRECTIONS: Final = (("ingress", "from"), ("egress", "to"))
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")

@@ -7,11 +7,11 @@ from pybernetes.machinery import conditions, names, quantity
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .requirements import validate_quantity
 from .scheduling import TAINT_EFFECTS
 

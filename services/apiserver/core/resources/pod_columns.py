@@ -8,9 +8,9 @@ from datetime import datetime
 from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
-from ..tables import columns as cols
-from ..tables.columns import Column
+from ..columns import Column
 
 _TERMINAL = {
     "Succeeded": "The pod has completed successfully.",

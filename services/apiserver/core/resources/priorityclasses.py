@@ -7,11 +7,11 @@ from typing import Final
 
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 USER_PRIORITY_MAX: Final = 1_000_000_000
 SYSTEM_PRIORITIES: Final = {

@@ -6,11 +6,11 @@ from typing import Any
 from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .requirements import (
     COUNTED,
     may_overcommit,

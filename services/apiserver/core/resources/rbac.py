@@ -8,11 +8,11 @@ from typing import Final
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 GROUP = "rbac.authorization.k8s.io"
 _USER_KINDS: Final = ("User", "Group")

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy, selectable
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from . import workloads
 from .podspec import default_template, validate_template
 

@@ -11,11 +11,11 @@ from typing import Any, ClassVar, Final
 from pybernetes.machinery import names, timestamps
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy
 from ..rules import checks, device_amounts, device_rules
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .scheduling import validate_node_selector
 
 DEVICES_MAX: Final = 128

@@ -6,11 +6,11 @@ Source: Kubernetes pkg/registry/node/runtimeclass, pkg/apis/node/validation.
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .requirements import validate_resources
 from .scheduling import validate_toleration
 

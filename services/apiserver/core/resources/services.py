@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy, keep, selectable
 from ..rules import ips
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .service_rules import (
     HEADLESS,
     WITH_NODE_PORTS,

@@ -5,10 +5,10 @@ from collections.abc import Callable
 from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from .podspec import default_template, validate_template
 
 

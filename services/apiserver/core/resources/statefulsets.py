@@ -6,11 +6,11 @@ Source: Kubernetes pkg/registry/apps/{statefulset,daemonset,controllerrevision}.
 from pybernetes.machinery import names, owners
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 from . import workloads
 from .podspec import default_template, validate_template
 from .rollbacks import Workloads

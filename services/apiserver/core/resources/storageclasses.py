@@ -9,12 +9,12 @@ from typing import Any, Final
 from pybernetes.machinery import names, well_known
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
+from ..columns import Column
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
-from ..tables.columns import Column
 
 PARAMETERS_MAX: Final = 512
 PARAMETERS_BYTES_MAX: Final = 256 * 1024

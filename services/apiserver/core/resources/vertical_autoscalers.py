@@ -9,11 +9,11 @@ from typing import Any, Final
 from pybernetes.machinery import conditions, quantity
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns as cols
 
 DEFAULT_MODE: Final = "Recreate"
 _RECOMMENDATIONS: Final = "status.recommendation.containerRecommendations"

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
-from ..tables import columns as cols
 
 _MODES = {
     "ReadWriteOnce": "RWO",

@@ -12,9 +12,9 @@ from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..auth import account_volumes
 from ..rules import checks
 from ..rules.checks import Causes
+from . import account_volumes
 from . import volume_sources as sources
 from .environment import validate_field_reference, validate_resource_reference
 from .volumeclaims import validate_claim_spec

@@ -83,7 +83,7 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
 
 
 def _condition(field: str, text: str, *, params: bool) -> Causes:
-    from ..admission import expressions  # lazy: CEL is slow to import
+    from . import expressions  # lazy: CEL is slow to import
 
     if fault := expressions.condition_fault(text, params=params):
         yield checks.invalid(field, text, fault)

@@ -9,7 +9,7 @@ from typing import Final
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..auth import account_volumes
+from ..resources import account_volumes
 
 _NAMED: Final = {"configMap": ("ConfigMap", "name"), "secret": ("Secret", "secretName")}
 

@@ -17,7 +17,7 @@ from pybernetes.schema.shapes import of_type
 from pybernetes.schema.types import Type
 
 from .. import trees
-from .meta import ANNOTATIONS_BYTES_MAX
+from ..meta import ANNOTATIONS_BYTES_MAX
 
 MANAGER: Final = "kubectl"
 

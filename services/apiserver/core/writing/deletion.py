@@ -11,10 +11,9 @@ from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 
-from .. import trees
+from .. import meta, trees
 from ..resource import Strategy
 from ..watching.unreadable import OPTION
-from . import meta
 
 FINALIZER_FOREGROUND = "foregroundDeletion"
 FINALIZER_ORPHAN = "orphan"

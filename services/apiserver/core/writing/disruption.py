@@ -9,8 +9,7 @@ from pybernetes.machinery import conditions, errors, timestamps
 from pybernetes.machinery.errors import TooManyRequests
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import trees
-from . import meta
+from .. import meta, trees
 
 RETRY_S = 10
 """Retry-After for a PDB that the disruption controller has not processed yet."""

@@ -6,13 +6,12 @@ from pybernetes.machinery import labels
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
-from .. import trees
+from .. import columns, trees
 from ..custom.kind import CustomResource
 from ..custom.scaling import Paths
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..tables import columns
 
 SCALE = Resource("autoscaling", "v1", "Scale", "scales", namespaced=True)
 

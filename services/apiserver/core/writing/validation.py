@@ -6,9 +6,8 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import trees
+from .. import meta, trees
 from ..resource import Strategy
-from . import meta
 
 CAUSES_MAX = 100
 """Maximum number of causes in an Invalid error; the rest are dropped."""

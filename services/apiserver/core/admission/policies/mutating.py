@@ -17,7 +17,7 @@ from pybernetes.schema.shapes import ATOMIC, Shape
 from pybernetes.schema.types import Type
 
 from ... import trees
-from ..expressions import CONDITIONS_BUDGET, Compiler, Expression, Fault, Run, is_met
+from ...rules.expressions import CONDITIONS_BUDGET, Compiler, Expression, Fault, Run, is_met
 
 Values = Mapping[str, Any]
 

@@ -12,7 +12,7 @@ from pybernetes.cel.types import CelType
 from pybernetes.machinery.resource import Json, Resource
 
 from ... import trees
-from ..expressions import Compiler
+from ...rules.expressions import Compiler
 
 KINDS_MAX: Final = 10
 """Maximum number of kinds to type-check per policy."""

@@ -12,7 +12,15 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ... import trees
-from ..expressions import CONDITIONS_BUDGET, Compiler, Expression, Fault, OutOfBudget, Run, is_met
+from ...rules.expressions import (
+    CONDITIONS_BUDGET,
+    Compiler,
+    Expression,
+    Fault,
+    OutOfBudget,
+    Run,
+    is_met,
+)
 
 MESSAGE_BYTES_MAX: Final = 5 * 1024
 """Maximum size of a messageExpression result."""

@@ -5,13 +5,14 @@ import orjson
 import pytest
 
 from pybernetes.schema import scheme
+from pybernetes.services.apiserver.core.aggregation.registration import version_key
 from pybernetes.services.apiserver.core.allocators import (
     ClusterIps,
     NodePorts,
     RangeFullError,
     static_band,
 )
-from pybernetes.services.apiserver.core.discovery import Discovery, version_key
+from pybernetes.services.apiserver.core.discovery import Discovery
 from pybernetes.services.apiserver.core.writing import convert, scale
 
 

@@ -10,9 +10,10 @@ import pytest
 from pybernetes.component.ids import SequentialIds
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.services.apiserver.core import meta
 from pybernetes.services.apiserver.core.resources import endpointslices, pods, service_rules
 from pybernetes.services.apiserver.core.warnings import object_warnings
-from pybernetes.services.apiserver.core.writing import convert, meta
+from pybernetes.services.apiserver.core.writing import convert
 from tests.support.writes import (
     CONTAINER,
     NOW,

@@ -4,8 +4,7 @@ import pytest
 
 from pybernetes.schema import scheme
 from pybernetes.schema.scheme import ResourceType
-from pybernetes.services.apiserver.core import strategies
-from pybernetes.services.apiserver.core.tables import table
+from pybernetes.services.apiserver.core import strategies, table
 from tests.support.api_fuzz.templates import template
 from tests.support.writes import NOW
 

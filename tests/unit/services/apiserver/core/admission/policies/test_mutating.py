@@ -4,8 +4,8 @@ import pytest
 
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver.core.admission.expressions import Fault
 from pybernetes.services.apiserver.core.admission.policies.mutating import MutatingPolicy
+from pybernetes.services.apiserver.core.rules.expressions import Fault
 
 OBJECT: Json = {
     "apiVersion": "apps/v1",

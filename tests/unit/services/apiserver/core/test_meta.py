@@ -6,9 +6,8 @@ import pytest
 from pybernetes.component.ids import SequentialIds
 from pybernetes.machinery.errors import BadRequest, Conflict
 from pybernetes.machinery.resource import Resource
-from pybernetes.services.apiserver.core import strategies
+from pybernetes.services.apiserver.core import meta, strategies
 from pybernetes.services.apiserver.core.resource import Strategy
-from pybernetes.services.apiserver.core.writing import meta
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 PODS = Resource("", "v1", "Pod", "pods", True)

@@ -4,7 +4,11 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.apiserver.core.auth.account_volumes import MOUNT_PATH, PREFIX, complete
+from pybernetes.services.apiserver.core.resources.account_volumes import (
+    MOUNT_PATH,
+    PREFIX,
+    complete,
+)
 
 ACCOUNT: dict[str, Any] = {"metadata": {"name": "robot", "uid": "1"}}
 

@@ -5,8 +5,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.apiserver.core import strategies
-from pybernetes.services.apiserver.core.tables import table
+from pybernetes.services.apiserver.core import strategies, table
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 Tree = dict[str, Any]

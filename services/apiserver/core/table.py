@@ -9,8 +9,8 @@ from datetime import datetime
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json
 
-from .. import trees
-from ..resource import Strategy
+from . import trees
+from .resource import Strategy
 
 INCLUDE_POLICIES = ("None", "Metadata", "Object")
 _API_VERSION = "meta.k8s.io/v1"

@@ -13,10 +13,10 @@ from pybernetes.machinery import errors, names, timestamps
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import trees
-from ..resource import Strategy
-from ..rules import checks
-from ..rules.checks import Causes
+from . import trees
+from .resource import Strategy
+from .rules import checks
+from .rules.checks import Causes
 
 STALE = (
     "the object has been modified; please apply your changes to the latest version and try again"

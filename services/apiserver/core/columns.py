@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
-from .. import trees
+from . import trees
 
 NONE = "<none>"
 UNSET = "<unset>"

@@ -4,8 +4,7 @@ from typing import Any
 import pytest
 
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver.core import strategies
-from pybernetes.services.apiserver.core.tables import columns, table
+from pybernetes.services.apiserver.core import columns, strategies, table
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 MINUTE, HOUR, DAY = 60, 3600, 86400

@@ -1,1 +1,0 @@
-"""Table responses: objects as the rows that kubectl prints."""
