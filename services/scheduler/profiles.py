@@ -10,9 +10,9 @@ from pybernetes.component.config import ConfigError
 from .config import Config
 from .core.cluster import Cluster
 from .core.framework import Profile
-from .core.plugins import POINTS, profile_of
 from .core.plugins.out_of_tree import OutOfTreePlugin
-from .core.settings import ProfileSettings, Settings
+from .core.plugins.registry import POINTS, profile_of
+from .core.settings.configuration import ProfileSettings, Settings
 
 PLUGINS: Final = "pybernetes.scheduler_plugins"
 """The entry point group in which installed packages register plugins."""

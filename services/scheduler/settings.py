@@ -7,7 +7,7 @@ from pybernetes.component import yaml_text
 from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 
-from .core.settings import Settings, settings_of
+from .core.settings.configuration import Settings, settings_of
 
 log = get_logger("settings")
 

@@ -18,7 +18,7 @@ from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import default_profile
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.preemption import Preemption, PreemptionEvaluator
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable
 from tests.support import interpreter

@@ -27,9 +27,8 @@ from pybernetes.services.scheduler.core.framework import (
     scaled,
 )
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import profile_of
+from pybernetes.services.scheduler.core.plugins.registry import profile_of
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
-from pybernetes.services.scheduler.core.settings import ProfileSettings
 from pybernetes.services.scheduler.core.settings.arguments import (
     InterPodAffinityArgs,
     NodeAffinityArgs,
@@ -41,6 +40,7 @@ from pybernetes.services.scheduler.core.settings.arguments import (
     ResourceWeight,
     ScoringStrategy,
 )
+from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
 from tests.support.builders import node, pod
 
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"

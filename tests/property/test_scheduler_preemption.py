@@ -12,7 +12,7 @@ from pybernetes.services.scheduler.core.cluster import COLUMNS_MIN, Cluster
 from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo, Rejection
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import default_profile
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.preemption import Declined, PreemptionEvaluator, best
 from pybernetes.services.scheduler.core.schedule import Assigned, schedule
 from pybernetes.services.scheduler.core.victims import Victims

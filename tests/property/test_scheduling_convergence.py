@@ -17,7 +17,7 @@ from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import default_profile
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.queue import UNSCHEDULABLE_MAX_S, SchedulingQueue
 from pybernetes.services.scheduler.core.schedule import Assigned
 from tests.support import generated_clusters as generated

@@ -15,10 +15,10 @@ from pybernetes.services.scheduler.core.cluster import COLUMNS_MIN, Cluster
 from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import profile_of
+from pybernetes.services.scheduler.core.plugins.registry import profile_of
 from pybernetes.services.scheduler.core.preemption import Declined, PreemptionEvaluator
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
-from pybernetes.services.scheduler.core.settings import settings_of
+from pybernetes.services.scheduler.core.settings.configuration import settings_of
 from tests.support import generated_clusters as generated
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 from tests.support.kube_scheduler import KubeScheduler, program, running_kube_scheduler

@@ -20,9 +20,9 @@ from pybernetes.services.nodeagent.core.simulated import nodes
 from pybernetes.services.nodeagent.core.simulated.settings import settings_of
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import PodInfo
-from pybernetes.services.scheduler.core.plugins import profile_of
+from pybernetes.services.scheduler.core.plugins.registry import profile_of
 from pybernetes.services.scheduler.core.schedule import first_rejection
-from pybernetes.services.scheduler.core.settings import ProfileSettings
+from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
 from pybernetes.transport.log import write_to
 from tests.support.loop import simulate
 from tests.support.simulated_cluster import components

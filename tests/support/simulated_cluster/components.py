@@ -25,8 +25,8 @@ from pybernetes.services.scheduler.bind.pods import Binder
 from pybernetes.services.scheduler.bind.volumes import VolumeBinder
 from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy
 from pybernetes.services.scheduler.core.cluster import Cluster
-from pybernetes.services.scheduler.core.plugins import profile_of
-from pybernetes.services.scheduler.core.settings import ProfileSettings
+from pybernetes.services.scheduler.core.plugins.registry import profile_of
+from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
 from pybernetes.services.scheduler.extenders import Extenders
 from pybernetes.services.scheduler.loop import Scheduler
 from pybernetes.services.scheduler.preempt import Evictor

@@ -26,9 +26,9 @@ from pybernetes.services.scheduler.bind.pods import Binder
 from pybernetes.services.scheduler.bind.volumes import VolumeBinder
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
-from pybernetes.services.scheduler.core.plugins import profile_of
 from pybernetes.services.scheduler.core.plugins.out_of_tree import OutOfTreePlugin
-from pybernetes.services.scheduler.core.settings import settings_of
+from pybernetes.services.scheduler.core.plugins.registry import profile_of
+from pybernetes.services.scheduler.core.settings.configuration import settings_of
 from pybernetes.services.scheduler.extenders import Extenders
 from pybernetes.services.scheduler.loop import Scheduler
 from pybernetes.services.scheduler.preempt import Evictor

@@ -10,7 +10,7 @@ from pybernetes.services.scheduler.core.cluster import COLUMNS_MIN, Cluster
 from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import default_profile
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from tests.support.builders import node, pod
 
 cluster = Cluster()

@@ -13,7 +13,7 @@ from pybernetes.services.scheduler.core.explain import (
 )
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import default_profile
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.preemption import Declined, Preemption, PreemptionEvaluator
 from pybernetes.services.scheduler.core.queue import SchedulingQueue
 from tests.support.builders import node, pod

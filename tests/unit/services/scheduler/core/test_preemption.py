@@ -11,7 +11,7 @@ from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins import default_profile
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.preemption import Declined, Preemption, PreemptionEvaluator
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
 from tests.support.builders import node, pod

@@ -4,7 +4,7 @@ import random
 
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
-from pybernetes.services.scheduler.core.plugins import default_profile
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
 from tests.support.builders import node, pod
 

@@ -24,8 +24,8 @@ from pybernetes.services.scheduler.core.autoscaling.simulation import Simulation
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.disruption_budgets import PdbIndex
 from pybernetes.services.scheduler.core.framework import PodInfo
-from pybernetes.services.scheduler.core.plugins import profile_of
-from pybernetes.services.scheduler.core.settings import ProfileSettings
+from pybernetes.services.scheduler.core.plugins.registry import profile_of
+from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
 from tests.support.builders import node_tree, pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

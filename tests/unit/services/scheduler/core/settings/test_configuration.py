@@ -10,8 +10,8 @@ from pybernetes.component.config import ConfigError
 from pybernetes.services.scheduler.config import Config
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, NodeInfo, PodInfo, Profile
-from pybernetes.services.scheduler.core.plugins import METHODS, POINTS, profile_of
-from pybernetes.services.scheduler.core.settings import Settings, settings_of
+from pybernetes.services.scheduler.core.plugins.registry import METHODS, POINTS, profile_of
+from pybernetes.services.scheduler.core.settings.configuration import Settings, settings_of
 from pybernetes.services.scheduler.profiles import profiles_of
 from pybernetes.services.scheduler.settings import read
 from tests.support.builders import node, pod
