@@ -44,14 +44,13 @@ from .config import Config
 from .controllers.aggregation import aggregator
 from .controllers.aggregation.local_services import LocalServices
 from .controllers.aggregation.parts import Parts
-from .controllers.bootstrap import Bootstrap, make_namespace
+from .controllers.bootstrap import Bootstrap, SystemObjects, make_namespace
 from .controllers.cluster_trust import ClusterTrust
 from .controllers.component_services import publish
 from .controllers.crds import Definitions
 from .controllers.default_roles import DefaultRoles
 from .controllers.housekeeping import restarted_on_error
 from .controllers.service_addresses import ensure_addresses, ready_cidrs
-from .controllers.system_objects import SystemObjects
 from .core import strategies
 from .core.allocators import NodePorts
 from .core.served_resources import ServedResources

@@ -10,7 +10,7 @@ from pybernetes.contracts.metrics_targets import parse as parse_targets
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
-from .core.components import Endpoint, endpoints_of
+from .core.service_endpoints import Endpoint, endpoints_of
 from .settings import worker_count
 from .settings.admission_plugins import enabled_plugins
 from .settings.options import FlowControlOptions

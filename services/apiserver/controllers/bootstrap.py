@@ -1,5 +1,9 @@
-"""Creates the objects that every cluster needs at startup, if they are missing."""
+"""Creates the objects that every cluster needs at startup, and recreates the essential ones.
 
+Source: Kubernetes pkg/controlplane/controller/systemnamespaces, .../kubernetesservice.
+"""
+
+import asyncio
 import ipaddress
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -17,11 +21,11 @@ from pybernetes.schema.scheme import ResourceType
 
 from ..auth.token_uses import TRACKING
 from ..core import trees
-from ..core.components import Endpoint
 from ..core.resources.priorityclasses import SYSTEM_PRIORITIES
 from ..core.served_resources import ServedResources
 from ..core.service_endpoints import (
     SERVICE,
+    Endpoint,
     is_extra_slice,
     kubernetes_endpoints,
     kubernetes_slices,
@@ -31,7 +35,7 @@ from ..storage import paths
 from ..storage.cache import Caches
 from ..wire.decode import FieldValidation, normalised
 from ..writing.registry import Options, Registry
-from .housekeeping import skipped_on_error
+from .housekeeping import reconcile_on_wake, skipped_on_error
 
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 
@@ -57,6 +61,7 @@ PRIORITY_CLASSES: Mapping[str, str] = {
     ),
 }
 """The system PriorityClasses, with the end of their descriptions."""
+
 
 log = get_logger("bootstrap")
 
@@ -209,3 +214,28 @@ class Bootstrap:
                 ],
             },
         }
+
+
+class SystemObjects:
+    """Maintains the system namespaces and the `kubernetes` Service."""
+
+    def __init__(self, resources: ServedResources, caches: Caches, bootstrap: Bootstrap) -> None:
+        self._bootstrap = bootstrap
+        self._wake = asyncio.Event()
+        self._keys = []
+        for plural, namespace, names in (
+            ("namespaces", "", NAMESPACES),
+            ("services", "default", (SERVICE,)),
+        ):
+            resource = resources.find("", "v1", plural).resource
+            cache = caches.of(resource)
+            cache.listen(self._wake.set)
+            self._keys += [(cache, paths.key(resource, namespace, name)) for name in names]
+
+    async def run(self) -> None:
+        """Reconcile whenever a namespace or a Service changes, until cancelled."""
+        await reconcile_on_wake("essentials", self._wake, self._reconcile)
+
+    async def _reconcile(self) -> None:
+        if not all(key in cache for cache, key in self._keys):
+            await self._bootstrap.run()

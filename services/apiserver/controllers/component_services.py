@@ -11,8 +11,7 @@ from typing import Final
 from pybernetes.machinery.resource import Json
 
 from ..core import dns_service
-from ..core.components import PORTS, Endpoint
-from ..core.service_endpoints import subsets
+from ..core.service_endpoints import PORTS, Endpoint, subsets
 from .bootstrap import Bootstrap
 from .housekeeping import reconcile_on_wake
 

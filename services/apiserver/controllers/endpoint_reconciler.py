@@ -16,7 +16,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.transport import activation
 
-from ..core.components import PORTS, Endpoint
+from ..core.service_endpoints import PORTS, Endpoint
 from ..storage import paths
 from ..storage.etcd import Etcd, LeaseLostError, prefix_end
 from .bootstrap import Bootstrap

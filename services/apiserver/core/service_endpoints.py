@@ -1,18 +1,21 @@
 """The Endpoints and EndpointSlices of the Services that API servers maintain themselves. Pure."""
 
 import ipaddress
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeVar
 
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
-from .components import Endpoint
-
 SERVICE: Final = "kubernetes"
 PORT_NAME: Final = "https"
 
 K = TypeVar("K", int, tuple[int, int])
+PORTS: Final = {"kube-scheduler": 10259, "kube-controller-manager": 10257, "kube-proxy": 10256}
+"""The default port of each component."""
+
+Endpoint = tuple[str, int]
+"""Address and port."""
 
 
 def subsets(endpoints: Iterable[Endpoint], port_name: str) -> list[Json]:
@@ -63,3 +66,18 @@ def _grouped(
     for endpoint in sorted(set(endpoints)):
         groups.setdefault(key(endpoint), []).append(endpoint[0])
     return sorted(groups.items())
+
+
+def endpoints_of(settings: Sequence[str]) -> Mapping[str, Endpoint]:
+    """Parse `NAME=ADDRESS:PORT` settings into endpoints by component. Raises ValueError."""
+    endpoints = {}
+    for setting in settings:
+        name, _, listen = setting.partition("=")
+        address, _, port = listen.rpartition(":")
+        if name not in PORTS or not address or not port.isdecimal():
+            raise ValueError(
+                f"--component-endpoints: Invalid value: {setting!r}: expected NAME=ADDRESS:PORT,"
+                f" with one of these names: {', '.join(PORTS)}"
+            )
+        endpoints[name] = address, int(port)
+    return endpoints

@@ -33,9 +33,8 @@ from ..wire.messages import (
     Upgrade,
     with_warnings,
 )
-from ..wire.negotiate import error_form
+from ..wire.negotiate import accepts_gzip, error_form
 from .broadcast import Broadcast, FanOut
-from .encodings import accepts_gzip
 from .handler import Handler
 from .recording import Recorder
 from .render import error_response

@@ -8,7 +8,7 @@ from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.trimmed import trimmed
 
 from ..wire.messages import Headers, Request, Response
-from .encodings import accepts_gzip
+from ..wire.negotiate import accepts_gzip
 
 GZIP_BYTES_MIN = 1_400
 """A smaller document fits in one packet uncompressed."""

@@ -1,6 +1,7 @@
-"""Content negotiation: the Accept and Content-Type headers.
+"""Content negotiation: the Accept, Accept-Encoding and Content-Type headers.
 
-Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiation.
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiation;
+RFC 9110, 12.5.3.
 """
 
 from collections.abc import Iterator, Mapping
@@ -124,3 +125,27 @@ def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
     media_ranges.sort(key=lambda entry: (-entry[0], entry[1]))
     for _, _, media_range, parameters in media_ranges:
         yield media_range, parameters
+
+
+@memoized
+def accepts_gzip(accept_encoding: str) -> bool:
+    """Return whether an `Accept-Encoding` header allows gzip; `gzip;q=0` does not."""
+    wildcard = False
+    for part in accept_encoding.lower().split(","):
+        coding, *parameters = [token.strip() for token in part.split(";")]
+        if coding in ("gzip", "x-gzip"):
+            return _quality(parameters) > 0
+        if coding == "*":
+            wildcard = _quality(parameters) > 0
+    return wildcard
+
+
+def _quality(parameters: list[str]) -> float:
+    for parameter in parameters:
+        name, _, value = parameter.partition("=")
+        if name.strip() == "q":
+            try:
+                return float(value)
+            except ValueError:
+                return 0.0
+    return 1.0

@@ -1,24 +1,28 @@
 """Writes one pod's status to the API server, only when it has changed."""
 
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 import msgspec
 
-from pybernetes.api.core_v1 import ContainerUser, Node, Pod, PodStatus
+from pybernetes.api.core_v1 import ContainerUser, LinuxContainerUser, Node, Pod, PodStatus
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 
 from ..core.pods.container_status import Report
 from ..core.pods.mirrors import mirror_of, mirrors
+from ..core.pods.observed import ContainerRun
 from ..core.pods.plan import Inputs, Plan
 from ..core.pods.resize import resize, resize_events
 from ..core.pods.status import guard_phase, status, status_patch, terminations
 from . import termination
 from .actions import PodActions
-from .users import users
 
+EFFECTIVE = 1
+"""The index of the effective ID in the Uid and Gid lines."""
 log = get_logger("pod-reporter")
 
 
@@ -121,3 +125,35 @@ class MirrorReporter(Reporter):
 
 def _name_and_namespace(pod: Pod) -> tuple[str, str]:
     return pod.metadata.name, pod.metadata.namespace
+
+
+def users(
+    pod: Pod, runs: Iterable[ContainerRun], cached: Mapping[str, ContainerUser]
+) -> dict[str, ContainerUser]:
+    """Return each run's user by container ID; exited runs keep the one in `cached`."""
+    statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    reported = {each.container_id: each.user for each in statuses if each.user is not None} | dict(
+        cached
+    )
+    by_run: dict[str, ContainerUser] = {}
+    for run in runs:
+        user = reported.get(run.id) or (_user(run.pid) if run.pid else None)
+        if user is not None:
+            by_run[run.id] = user
+    return by_run
+
+
+def _user(pid: int) -> ContainerUser | None:
+    try:
+        text = Path(f"/proc/{pid}/status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return None
+    parts = [line.partition(":") for line in text.splitlines()]
+    lines = {name: rest.split() for name, _, rest in parts}
+    return ContainerUser(
+        linux=LinuxContainerUser(
+            uid=int(lines["Uid"][EFFECTIVE]),
+            gid=int(lines["Gid"][EFFECTIVE]),
+            supplemental_groups=tuple(int(each) for each in lines["Groups"]),
+        )
+    )

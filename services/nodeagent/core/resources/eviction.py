@@ -14,7 +14,6 @@ from pybernetes.rules.pod_resources import limited, requested
 
 from ..node.stats import ContainerStats, FsStats, PodStats
 from ..pods.critical import is_critical
-from ..volumes.limits import excess
 from . import thresholds as signals
 from .pressure import Availability
 from .thresholds import Threshold
@@ -192,3 +191,14 @@ def _bytes(fs: FsStats | None) -> int:
 
 def _binary(amount: int) -> str:
     return quantity.format_like(Decimal(amount), "1Ki")
+
+
+def excess(pod: Pod, used_bytes: Mapping[str, int]) -> str:
+    """Return the eviction message if an emptyDir exceeds its sizeLimit, otherwise ""."""
+    for volume in pod.spec.volumes:
+        if volume.empty_dir is None or volume.empty_dir.size_limit is None:
+            continue
+        limit = volume.empty_dir.size_limit
+        if 0 < quantity.parse(limit) < used_bytes.get(volume.name, 0):
+            return f'Usage of EmptyDir volume "{volume.name}" exceeds the limit "{limit}". '
+    return ""

@@ -1,4 +1,7 @@
-"""Builds and parses the Docker API's JSON for sandboxes and containers."""
+"""Builds and parses the Docker API's JSON for sandboxes and containers.
+
+Source: Docker Engine API, HostConfig; moby, daemon/daemon_unix.go (parseSecurityOpt).
+"""
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime
@@ -10,11 +13,11 @@ from pybernetes.machinery import timestamps
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import START_ERROR, START_ERROR_CODE, ContainerRun, Limits, Phase
+from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..oom import attainable
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 from . import pause
-from .privileges import privileges
 
 CLUSTER, NODE, POD = "pybernetes.cluster", "pybernetes.node", "pybernetes.pod-uid"
 NAME, ATTEMPT = "pybernetes.container", "pybernetes.attempt"
@@ -205,3 +208,26 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
 
 def _parse_time(stamp: str) -> datetime:
     return timestamps.parse(stamp)
+
+
+def privileges(security: Security, seccomp: str) -> dict[str, Any]:
+    """Return the security part of a HostConfig; `seccomp` is a Localhost profile's JSON."""
+    options = ["no-new-privileges"] if security.no_new_privileges else []
+    if security.seccomp == UNCONFINED:
+        options.append("seccomp=unconfined")
+    elif security.seccomp != RUNTIME_DEFAULT:
+        options.append(f"seccomp={seccomp}")
+    if security.apparmor == UNCONFINED:
+        options.append("apparmor=unconfined")
+    elif security.apparmor not in ("", RUNTIME_DEFAULT):
+        options.append(f"apparmor={security.apparmor}")
+    tree: dict[str, Any] = {
+        "Privileged": security.privileged,
+        "CapAdd": list(security.add),
+        "CapDrop": list(security.drop),
+        "SecurityOpt": options,
+        "ReadonlyRootfs": security.read_only_root,
+    }
+    if not security.masked_proc:
+        tree |= {"MaskedPaths": [], "ReadonlyPaths": []}
+    return tree

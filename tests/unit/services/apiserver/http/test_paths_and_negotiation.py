@@ -6,7 +6,6 @@ from pybernetes.machinery.errors import BadRequest, NotAcceptable
 from pybernetes.services.apiserver.auth import authz
 from pybernetes.services.apiserver.auth.authn import AUTHENTICATED, User
 from pybernetes.services.apiserver.core.auth.grants import Access
-from pybernetes.services.apiserver.http.encodings import accepts_gzip
 from pybernetes.services.apiserver.http.paths import ResourcePath, parse, verb_of
 from pybernetes.services.apiserver.wire.messages import warning_headers
 from pybernetes.services.apiserver.wire.negotiate import (
@@ -14,6 +13,7 @@ from pybernetes.services.apiserver.wire.negotiate import (
     PARTIAL,
     TABLE,
     Form,
+    accepts_gzip,
     body_type,
     error_form,
     form,

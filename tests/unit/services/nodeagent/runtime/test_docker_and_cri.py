@@ -17,8 +17,7 @@ from pybernetes.services.nodeagent.runtime.cri import logs, messages, network
 from pybernetes.services.nodeagent.runtime.cri.sessions import ExecSession, exit_code
 from pybernetes.services.nodeagent.runtime.docker.engine import api_version
 from pybernetes.services.nodeagent.runtime.docker.images import pull_error
-from pybernetes.services.nodeagent.runtime.docker.privileges import privileges
-from pybernetes.services.nodeagent.runtime.docker.trees import limits_of
+from pybernetes.services.nodeagent.runtime.docker.trees import limits_of, privileges
 from pybernetes.services.nodeagent.runtime.protocol import (
     BoundMount,
     ContainerConfig,

@@ -16,6 +16,7 @@ from pybernetes.services.nodeagent.core.pods.environment import (
     TokenKey,
 )
 from pybernetes.services.nodeagent.core.pods.identity import Identity, fs_group, identity_of
+from pybernetes.services.nodeagent.core.resources.eviction import excess
 from pybernetes.services.nodeagent.core.volumes import kubelet_dir
 from pybernetes.services.nodeagent.core.volumes.contents import contents
 from pybernetes.services.nodeagent.core.volumes.kinds import (
@@ -25,7 +26,6 @@ from pybernetes.services.nodeagent.core.volumes.kinds import (
     Remote,
     Written,
 )
-from pybernetes.services.nodeagent.core.volumes.limits import excess
 from pybernetes.services.nodeagent.core.volumes.mounts import Mount, mounts
 from pybernetes.services.nodeagent.host import mounting, usage
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount

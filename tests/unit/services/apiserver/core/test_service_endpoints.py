@@ -1,6 +1,6 @@
 import pytest
 
-from pybernetes.services.apiserver.core.components import endpoints_of
+from pybernetes.services.apiserver.core.service_endpoints import endpoints_of
 
 
 def test_component_endpoints_flag_is_parsed() -> None:
