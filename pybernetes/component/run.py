@@ -17,7 +17,7 @@ from pybernetes.linux import unused_memory
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.transport.tasks import TaskGroup, leaves
 
 from . import config as configuration
 from . import crashes, logs
@@ -118,7 +118,7 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     try:
         uvloop.run(main())
     except Exception as error:
-        causes = _causes(error)
+        causes = leaves(error)
         unexpected = [each for each in causes if not isinstance(each, crashes.Fatal)]
         if any(started.is_set() or isinstance(each, BUGS) for each in unexpected):
             log.exception("crashed")
@@ -155,13 +155,6 @@ def _with_gc_tuning(start: Start[C]) -> Start[C]:
         return service
 
     return started
-
-
-def _causes(error: BaseException) -> list[BaseException]:
-    """Return the innermost errors of a group."""
-    if isinstance(error, BaseExceptionGroup):
-        return [cause for inner in error.exceptions for cause in _causes(inner)]
-    return [error]
 
 
 def _describe(error: BaseException) -> str:

@@ -32,3 +32,11 @@ def client_context(*, ca_file: str | Path | None = None, ca_pem: str = "") -> ss
     else:
         context.load_default_certs()
     return context
+
+
+def insecure_context() -> ssl.SSLContext:
+    """Return a TLS context without certificate verification."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context

@@ -4,7 +4,9 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/resource/quantity.go.
 """
 
 import re
+from collections.abc import Mapping
 from decimal import ROUND_CEILING, ROUND_FLOOR, Context, Decimal
+from typing import Any
 
 from pybernetes.primitives.memo import memoized
 
@@ -171,3 +173,8 @@ def _binary(amount: int) -> str:
             break
         suffix = candidate
     return f"{amount >> _BINARY[suffix] if suffix else amount}{suffix}"
+
+
+def are_equal(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    """Return whether two resource lists have the same amounts, however they are written."""
+    return one.keys() == other.keys() and all(parse(one[key]) == parse(other[key]) for key in one)

@@ -32,3 +32,10 @@ class TaskGroup(asyncio.TaskGroup):
                 if vars(self)["_parent_cancel_requested"] and parent.cancelling() > requests:
                     parent.uncancel()
                 raise
+
+
+def leaves(error: BaseException) -> list[BaseException]:
+    """Return the exceptions in nested groups, or the exception itself."""
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for each in error.exceptions for leaf in leaves(each)]
+    return [error]

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 from pybernetes.component import run
 from pybernetes.component.logs import get_logger
 from pybernetes.primitives.backoff import doubled_s
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.transport.tasks import TaskGroup, leaves
 
 T = TypeVar("T")
 Errors = tuple[type[Exception], ...]
@@ -54,7 +54,7 @@ def contained(
         is_cancelled = task.cancelling() > requests
         if is_cancelled and isinstance(error, asyncio.CancelledError):
             raise
-        causes = _causes(error)
+        causes = leaves(error)
         passed = next((each for each in causes if isinstance(each, passing)), None)
         if passed is not None and not is_cancelled:
             raise passed from passed.__cause__
@@ -105,9 +105,3 @@ async def restarted(
         failures = 0 if loop.time() - started_s > RESTART_MAX_S else failures
         await asyncio.sleep(doubled_s(failures, initial_s=RESTART_INITIAL_S, max_s=RESTART_MAX_S))
         failures += 1
-
-
-def _causes(error: BaseException) -> list[BaseException]:
-    if isinstance(error, BaseExceptionGroup):
-        return [cause for inner in error.exceptions for cause in _causes(inner)]
-    return [error]

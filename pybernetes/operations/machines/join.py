@@ -7,7 +7,6 @@ machine whose join was interrupted.
 import asyncio
 import http.client
 import shutil
-import ssl
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -22,7 +21,7 @@ from pybernetes.cluster import launch, plan, store_data
 from pybernetes.cluster.pki import issuer, renewal
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.trust import TlsFiles
+from pybernetes.component.trust import TlsFiles, insecure_context
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
@@ -119,8 +118,7 @@ def clock_problem(now: datetime, server_time: datetime, target: str) -> str:
 def _download_ca(options: JoinOptions) -> tuple[bytes, datetime | None]:
     """Return the CA bundle and the server's time, without trusting the server."""
     target = options.target
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context = insecure_context()
     connection = http.client.HTTPSConnection(
         options.host, options.port, timeout=CONNECT_TIMEOUT_S, context=context
     )

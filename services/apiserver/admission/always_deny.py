@@ -1,6 +1,5 @@
 """The AlwaysDeny admission plugin: rejects every write."""
 
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
 from ..writing.admission_chain import Attributes
@@ -14,7 +13,7 @@ class AlwaysDeny:
 
     async def validate(self, attributes: Attributes) -> None:
         reason = "admission control is denying all modifications"
-        raise errors.forbidden(attributes.resource, attributes.shown_name, reason)
+        raise attributes.forbidden(reason)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable; every write is rejected."""

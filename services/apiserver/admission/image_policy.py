@@ -12,7 +12,6 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import RemoteError
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache
 
@@ -61,7 +60,7 @@ class ImagePolicyWebhook:
         except RemoteError as error:
             log.warning("image policy webhook call failed", why=str(error))
             if not self._fails_open:
-                raise _forbidden(attributes, str(error)) from None
+                raise attributes.forbidden(str(error)) from None
             request_notes.annotate(f"{_ANNOTATION_PREFIX}failed-open", "true")
             return
         for key, text in trees.members(status, "auditAnnotations").items():
@@ -70,7 +69,7 @@ class ImagePolicyWebhook:
             reason = trees.text(status, "reason")
             detail = f"image policy webhook backend denied one or more images: {reason}"
             default = "one or more images rejected by webhook backend"
-            raise _forbidden(attributes, detail if reason else default)
+            raise attributes.forbidden(detail if reason else default)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the webhook's decision may change."""
@@ -138,7 +137,3 @@ def _review(attributes: Attributes) -> Json:
         **({"annotations": annotations} if annotations else {}),
         "namespace": attributes.namespace,
     }
-
-
-def _forbidden(attributes: Attributes, why: str) -> errors.Forbidden:
-    return errors.forbidden(attributes.resource, attributes.shown_name, why)

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from typing import Final
 
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -36,7 +35,7 @@ class AlwaysPullImages:
             if holder.get(key) != _ALWAYS:
                 cause = checks.not_supported(path, holder.get(key) or "", (_ALWAYS,))
                 reason = f"{cause.field}: {cause.message}"
-                raise errors.forbidden(attributes.resource, attributes.shown_name, reason)
+                raise attributes.forbidden(reason)
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""

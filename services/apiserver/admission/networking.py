@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from pybernetes.contracts import ingress_annotations
-from pybernetes.machinery import errors, timestamps, well_known
+from pybernetes.machinery import timestamps, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import request_notes, trees
@@ -100,7 +100,7 @@ class DenyServiceExternalIPs:
         )
         if not new <= old:
             reason = "Use of external IPs is denied by admission control"
-            raise errors.forbidden(attributes.resource, attributes.shown_name, reason)
+            raise attributes.forbidden(reason)
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the Service."""

@@ -1,6 +1,5 @@
 """The NodeRestriction admission plugin: a node agent may write only its own objects."""
 
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
 from ..auth.authz import Authorizers
@@ -36,7 +35,7 @@ class NodeRestriction:
             return
         resource, subresource = attributes.resource, attributes.subresource
         if not node:
-            raise _forbidden(attributes, f'could not determine node from user "{user.name}"')
+            raise attributes.forbidden(f'could not determine node from user "{user.name}"')
         write = NodeWrite(
             node,
             attributes.verb,
@@ -51,7 +50,7 @@ class NodeRestriction:
         if violation is None and subresource == "token":
             violation = await self._audience_violation(user, write)
         if violation is not None:
-            raise _forbidden(attributes, violation)
+            raise attributes.forbidden(violation)
 
     def basis(self, attributes: Attributes) -> str | None:
         """Cacheable unless the user is a node."""
@@ -94,7 +93,3 @@ class NodeRestriction:
             f'audience "{audience}" not found in pod spec volume, {user.name} is not authorized to '
             "request tokens for this audience"
         )
-
-
-def _forbidden(attributes: Attributes, reason: str) -> Exception:
-    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

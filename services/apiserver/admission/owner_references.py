@@ -6,7 +6,6 @@ requires permission to update the owner's finalizers.
 Source: Kubernetes plugin/pkg/admission/gc.
 """
 
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
 from ..auth.authz import Authorizers
@@ -55,7 +54,7 @@ class OwnerReferencesPermissionEnforcement:
             verdict = await self._authorizers.authorize(user, access)
             if not verdict.allowed:
                 reason = "cannot set an ownerRef on a resource you can't delete"
-                raise _forbidden(attributes, f"{reason}: {verdict.reason}, <nil>")
+                raise attributes.forbidden(f"{reason}: {verdict.reason}, <nil>")
         blocked = {each.get("uid") for each in before if each.get("blockOwnerDeletion")}
         blocking = [
             each
@@ -74,8 +73,8 @@ class OwnerReferencesPermissionEnforcement:
                 user, self._finalizers_access(owner, attributes)
             )
             if not verdict.allowed:
-                raise _forbidden(
-                    attributes, f"{_BLOCK_DELETION_DENIED} finalizers on: {verdict.reason}, <nil>"
+                raise attributes.forbidden(
+                    f"{_BLOCK_DELETION_DENIED} finalizers on: {verdict.reason}, <nil>"
                 )
 
     def basis(self, attributes: Attributes) -> str | None:
@@ -88,8 +87,7 @@ class OwnerReferencesPermissionEnforcement:
         owner_type = self._resources.scheme.by_kind(group, version, owner["kind"])
         if owner_type is None:
             kind = f'no matches for kind "{owner["kind"]}" in version "{owner["apiVersion"]}"'
-            raise _forbidden(
-                attributes,
+            raise attributes.forbidden(
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for "
                 f"APIVersion {owner['apiVersion']} Kind {owner['kind']}: {kind}",
             )
@@ -103,7 +101,3 @@ class OwnerReferencesPermissionEnforcement:
             namespace=attributes.namespace if resource.namespaced else "",
             name=owner["name"],
         )
-
-
-def _forbidden(attributes: Attributes, reason: str) -> Exception:
-    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

@@ -5,7 +5,7 @@ Source: Kubernetes plugin/pkg/admission/podresize.
 
 from collections.abc import Iterator
 
-from pybernetes.machinery import errors, quantity, well_known
+from pybernetes.machinery import quantity, well_known
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rules import quota
@@ -59,7 +59,7 @@ def _shortages(pod: Json, allocatable: Json) -> Iterator[str]:
 
 
 def _forbidden(attributes: Attributes, detail: str, reason: str) -> Forbidden:
-    error = errors.forbidden(attributes.resource, attributes.shown_name, detail)
+    error = attributes.forbidden(detail)
     if reason:
         error.details["causes"] = [{"reason": reason}]
     return error

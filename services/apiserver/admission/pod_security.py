@@ -91,7 +91,7 @@ class PodSecurity:
         for key, text in verdict.annotations.items():
             request_notes.annotate(f"{PREFIX}{key}", text)
         if verdict.refusal:
-            raise errors.forbidden(attributes.resource, attributes.shown_name, verdict.refusal)
+            raise attributes.forbidden(verdict.refusal)
         if verdict.warning:
             request_notes.warn(verdict.warning)
 

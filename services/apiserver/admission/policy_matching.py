@@ -198,7 +198,7 @@ def refusal(
     full_message: str = "",
 ) -> Quoted:
     """Return a rejection with a custom reason and status code."""
-    status = errors.forbidden(attributes.resource, attributes.shown_name, detail).to_status()
+    status = attributes.forbidden(detail).to_status()
     details = {**status.get("details", {}), "causes": [{"message": text} for text in causes]}
     message = full_message or status["message"]
     return Quoted(

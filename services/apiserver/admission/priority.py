@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
 from ..core import trees
@@ -44,9 +43,9 @@ class Priority:
             classes.by_name.get(name) if name else classes.default or priorities.PriorityClass()
         )
         if priority_class is None:
-            raise _forbidden(attributes, f"no PriorityClass with name {name} was found")
+            raise attributes.forbidden(f"no PriorityClass with name {name} was found")
         if reason := priorities.set_priority(spec, priority_class):
-            raise _forbidden(attributes, reason)
+            raise attributes.forbidden(reason)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a second default class or the deletion of a system class."""
@@ -54,21 +53,15 @@ class Priority:
             return
         if attributes.new is None:
             if attributes.name in SYSTEM_PRIORITIES:
-                raise _forbidden(
-                    attributes, "this is a system priority class and cannot be deleted"
-                )
+                raise attributes.forbidden("this is a system priority class and cannot be deleted")
             return
         default = self._classes.get().default
         if not attributes.new.get("globalDefault") or default is None:
             return
         if attributes.verb == "create" or default.name != trees.name_of(attributes.new):
             reason = f"PriorityClass {default.name} is already marked as default. "
-            raise _forbidden(attributes, f"{reason}Only one default can exist")
+            raise attributes.forbidden(f"{reason}Only one default can exist")
 
     def basis(self, attributes: Attributes) -> int:
         """Return the PriorityClass change counter."""
         return self._classes.changes
-
-
-def _forbidden(attributes: Attributes, reason: str) -> errors.Forbidden:
-    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

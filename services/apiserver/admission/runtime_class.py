@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -30,7 +29,7 @@ class RuntimeClass:
         spec = trees.members(attributes.new, "spec")
         runtime = await self._class(attributes, spec)
         if runtime is not None and (reason := runtime_classes.complete(spec, runtime)):
-            raise _forbidden(attributes, reason)
+            raise attributes.forbidden(reason)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if the pod's overhead differs from the RuntimeClass's."""
@@ -38,7 +37,7 @@ class RuntimeClass:
         if "runtimeClassName" not in spec and "overhead" not in spec:
             return
         if reason := runtime_classes.fault(spec, await self._class(attributes, spec)):
-            raise _forbidden(attributes, reason)
+            raise attributes.forbidden(reason)
 
     def basis(self, attributes: Attributes) -> int | None:
         """Return the revision of the pod's class; 0 without one."""
@@ -58,9 +57,5 @@ class RuntimeClass:
             await self._objects.fresh()
             entry = cache.get(key)
         if entry is None:
-            raise _forbidden(attributes, f'pod rejected: RuntimeClass "{name}" not found')
+            raise attributes.forbidden(f'pod rejected: RuntimeClass "{name}" not found')
         return entry.tree()
-
-
-def _forbidden(attributes: Attributes, reason: str) -> errors.Forbidden:
-    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from pybernetes.machinery import errors, well_known
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -38,9 +38,7 @@ class ServiceAccount:
         spec["serviceAccountName"] = spec["serviceAccount"] = name
         account = await self._account(attributes.namespace, name)
         if account is None:
-            raise errors.forbidden(
-                attributes.resource,
-                attributes.shown_name,
+            raise attributes.forbidden(
                 f"error looking up service account {attributes.namespace}/{name}: "
                 f'serviceaccount "{name}" not found',
             )

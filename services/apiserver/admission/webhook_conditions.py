@@ -6,7 +6,6 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/mat
 from functools import partial
 
 from pybernetes.cel.types import BOOL
-from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 
 from ..auth.authz import Authorizers
@@ -46,7 +45,7 @@ class Conditions:
         try:
             return await run_decision(partial(self._are_met, values))
         except Fault as error:
-            raise errors.forbidden(attributes.resource, attributes.shown_name, str(error)) from None
+            raise attributes.forbidden(str(error)) from None
 
     def _are_met(self, values: Json) -> bool:
         run = Run(values, budget=CONDITIONS_BUDGET)

@@ -136,7 +136,7 @@ class TokenRequests:
             return {}
         kind = trees.text(reference, "kind")
         if trees.text(reference, "apiVersion") != "v1" or kind not in _BOUND:
-            raise BadRequest(f"cannot bind token to object of type {_type(reference)}")
+            raise BadRequest(f"cannot bind token to object of type {trees.gvk_text(reference)}")
         name, uid = trees.text(reference, "name"), trees.text(reference, "uid")
         bound_object = (await self._objects.find(_BOUND[kind], namespace, name)).tree()
         if kind == "Pod" and trees.text(bound_object, "spec.serviceAccountName") != account:
@@ -278,11 +278,6 @@ def _check(request: Json, namespace: str, name: str) -> None:
                 f"the {field} of the object ({actual}) does not match the {field} on the request "
                 f"({expected})"
             )
-
-
-def _type(reference: Json) -> str:
-    group, _, version = trees.text(reference, "apiVersion").rpartition("/")
-    return f"{group}/{version}, Kind={trees.text(reference, 'kind')}"
 
 
 def _ref(obj: Json) -> Ref:

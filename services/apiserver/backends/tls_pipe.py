@@ -6,6 +6,7 @@ Source: Kubernetes pkg/registry/core/pod/strategy.go, whose proxy transport does
 import asyncio
 import ssl
 
+from pybernetes.component.trust import insecure_context
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.pipes import Pipe
@@ -78,11 +79,3 @@ async def wrap(inner: Pipe, context: ssl.SSLContext | None = None, host: str = "
     except (ssl.SSLError, Disconnected, TimeoutError) as error:
         raise Unavailable(f"error trying to reach service: {error}") from None
     return pipe
-
-
-def insecure_context() -> ssl.SSLContext:
-    """Return a TLS context without certificate verification."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context

@@ -97,3 +97,9 @@ def labels_of(obj: Any) -> dict[str, str]:
 def annotations_of(obj: Any) -> dict[str, str]:
     """Return `metadata.annotations`."""
     return members(obj, "metadata.annotations")
+
+
+def gvk_text(tree: Any) -> str:
+    """Return an object's type as Go prints it, such as `apps/v1, Kind=Deployment`."""
+    group, _, version = text(tree, "apiVersion").rpartition("/")
+    return f"{group}/{version}, Kind={text(tree, 'kind')}"

@@ -14,7 +14,7 @@ from urllib.parse import quote
 import orjson
 
 from pybernetes.component.tls import TlsFiles, key_pair
-from pybernetes.component.trust import client_context
+from pybernetes.component.trust import client_context, insecure_context
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.transport import key_pairs
@@ -143,7 +143,7 @@ def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
     """Build the TLS context from the APIService's CA bundle and our client certificate."""
     bundle = spec.get("caBundle")
     if spec.get("insecureSkipTLSVerify"):
-        context = tls_pipe.insecure_context()
+        context = insecure_context()
     else:
         context = client_context(ca_pem=base64.b64decode(bundle).decode() if bundle else "")
     if tls is not None:

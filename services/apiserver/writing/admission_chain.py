@@ -7,6 +7,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import field
 from typing import Protocol
 
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 
@@ -46,6 +47,10 @@ class Attributes:
     def shown_name(self) -> str:
         """The object's name in error messages, falling back to `generateName`."""
         return self.name or trees.name_of(self.new) or trees.text(self.new, "metadata.generateName")
+
+    def forbidden(self, reason: str) -> errors.Forbidden:
+        """Return the error that rejects this request."""
+        return errors.forbidden(self.resource, self.shown_name, reason)
 
 
 class Plugin(Protocol):

@@ -25,7 +25,7 @@ def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Deco
     is_protobuf = body.startswith(protobuf.MAGIC)  # from a typed gRPC client
     config = read(body, protobuf.MEDIA_TYPE, type_, validation).tree if is_protobuf else _read(body)
     if (config.get("apiVersion"), config.get("kind")) != (type_.api_version, type_.short_name):
-        raise BadRequest(f"invalid object type: {_kind(config)}")
+        raise BadRequest(f"invalid object type: {trees.gvk_text(config)}")
     if isinstance(trees.at(config, "metadata.managedFields"), list):
         raise BadRequest("metadata.managedFields must be nil")
     if errors := typed.faults(type_, config):
@@ -72,15 +72,9 @@ def inconvertible(config: Json, reason: str) -> Unexplained:
     """Return the error for an apply whose result does not match the kind's schema."""
     return Unexplained(
         f"failed to convert new object ({_describe(config)}) to proper version: "
-        f"unable to convert unstructured object to {_kind(config)}: {converted(reason)}"
+        f"unable to convert unstructured object to {trees.gvk_text(config)}: {converted(reason)}"
     )
 
 
 def _describe(config: Json) -> str:
-    return f"{trees.namespace_of(config)}/{trees.name_of(config)}; {_kind(config)}"
-
-
-def _kind(config: Json) -> str:
-    """Return a kind as Go prints it."""
-    group, _, version = trees.text(config, "apiVersion").rpartition("/")
-    return f"{group}/{version}, Kind={trees.text(config, 'kind')}"
+    return f"{trees.namespace_of(config)}/{trees.name_of(config)}; {trees.gvk_text(config)}"

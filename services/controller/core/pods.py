@@ -100,3 +100,8 @@ def neighbours(related: "tuple[Pod, ...]") -> dict[str, int]:
         if is_active(pod) and is_ready(pod):
             counts[pod.spec.node_name] = counts.get(pod.spec.node_name, 0) + 1
     return counts
+
+
+def is_terminating(pod: Pod) -> bool:
+    """Whether the pod is being deleted but has not reached a terminal phase."""
+    return pod.metadata.deletion_timestamp is not None and not is_terminal(pod)

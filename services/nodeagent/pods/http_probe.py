@@ -14,6 +14,7 @@ from typing import Final
 from urllib.parse import quote, urljoin
 
 from pybernetes.api.core_v1 import HTTPGetAction
+from pybernetes.component.trust import insecure_context
 from pybernetes.formats.urls import urlsplit
 from pybernetes.primitives.dataclass import dataclass
 
@@ -116,7 +117,7 @@ async def _request(socket_for: SocketFor, url: str, headers: dict[str, str]) -> 
     if parts.scheme not in DEFAULT_PORTS:
         raise ValueError(f'unsupported protocol scheme "{parts.scheme}"')
     port = parts.port or DEFAULT_PORTS[parts.scheme]
-    tls_context = _insecure_context() if parts.scheme == "https" else None
+    tls_context = insecure_context() if parts.scheme == "https" else None
     reader, writer = await open_connection(
         socket_for, parts.hostname or "", port, ssl=tls_context, limit=HEAD_BYTES_MAX
     )
@@ -182,14 +183,6 @@ def _parse_head(head: bytes) -> Response:
     size = "0" if int(status[:3]) in BODILESS else fields.get("content-length")
     location, is_chunked = fields.get("location", ""), fields.get("transfer-encoding") == "chunked"
     return Response(int(status[:3]), location, None if size is None else int(size), is_chunked)
-
-
-def _insecure_context() -> ssl.SSLContext:
-    """Return a TLS context without certificate verification, as the kubelet uses."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
 
 
 def _describe_error(error: Exception, url: str) -> str:

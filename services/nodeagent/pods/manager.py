@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pybernetes.api.core_v1 import Pod, PodSpec
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.informer import Informer
+from pybernetes.client.kinds import key_of
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
@@ -132,9 +133,9 @@ class PodManager:
         for worker in static_workers:
             if worker.pod.metadata.uid not in self._static:
                 worker.end()
-        names = {_name(each.pod) for each in static_workers}
+        names = {key_of(each.pod) for each in static_workers}
         for pod in self._static.values():
-            if _name(pod) not in names:
+            if key_of(pod) not in names:
                 self._start_worker(pod)
 
     async def _remove_orphans(self) -> None:
@@ -144,9 +145,13 @@ class PodManager:
                 log.info("removing an orphaned pod", uid=uid)
                 self._start_worker(_orphan(uid))
                 self._workers[uid].mark_removed()
-        static = {_name(each.pod) for each in self._workers.values() if is_static(each.pod)}
+        static = {key_of(each.pod) for each in self._workers.values() if is_static(each.pod)}
         for pod in self._pods.list():
-            if is_mirror(pod) and _name(pod) not in static and not self._extension_pod(*_name(pod)):
+            if (
+                is_mirror(pod)
+                and key_of(pod) not in static
+                and not self._extension_pod(*key_of(pod))
+            ):
                 await self._remove_mirror(pod)
 
     async def _remove_mirror(self, pod: Pod) -> None:
@@ -181,7 +186,7 @@ class PodManager:
         """Return the latest state of a pod of this node."""
         for worker in self._workers.values():
             pod = worker.pod  # for a static pod, the API has only the mirror's UID
-            if _name(pod) == (namespace, name) and (
+            if key_of(pod) == (namespace, name) and (
                 is_static(pod) or uid in ("", pod.metadata.uid)
             ):
                 return pod
@@ -212,7 +217,7 @@ class PodManager:
     def _changed(self, old: Pod | None, new: Pod | None) -> None:
         if (changed := new or old) is not None and is_mirror(changed):
             for each in self._workers.values():
-                if is_static(each.pod) and _name(each.pod) == _name(changed):
+                if is_static(each.pod) and key_of(each.pod) == key_of(changed):
                     each.poke()
             return
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
@@ -299,10 +304,6 @@ class PodManager:
             self._retry_deferred()
             self._sync_static()
             self._progress.moved()
-
-
-def _name(pod: Pod) -> tuple[str, str]:
-    return pod.metadata.namespace, pod.metadata.name
 
 
 def _orphan(uid: str) -> Pod:

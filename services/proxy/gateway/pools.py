@@ -7,6 +7,8 @@ from collections.abc import Callable, Container
 from contextlib import ExitStack
 from functools import cache, partial
 
+from pybernetes.component.trust import insecure_context
+
 from ..core.table import Backend
 from ..relay.sockets import Network, backend_socket
 from .backend_http1 import Http1Backend, IdleConnections
@@ -58,9 +60,7 @@ class Dialer:
 
 @cache
 def _unverified_context(alpn: str) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
+    context = insecure_context()
     context.set_alpn_protocols([alpn])
     return context
 

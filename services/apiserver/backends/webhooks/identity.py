@@ -3,10 +3,8 @@
 import ssl
 from pathlib import Path
 
-from pybernetes.component.trust import client_context
+from pybernetes.component.trust import client_context, insecure_context
 from pybernetes.primitives.dataclass import dataclass
-
-from .. import tls_pipe
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,11 +20,7 @@ class Identity:
 
     def context(self, bundle: str) -> ssl.SSLContext:
         """Build the TLS context; `bundle` verifies the server. Raises OSError."""
-        context = (
-            tls_pipe.insecure_context()
-            if self.skips_verification
-            else client_context(ca_pem=bundle)
-        )
+        context = insecure_context() if self.skips_verification else client_context(ca_pem=bundle)
         if self.cert is not None:
             context.load_cert_chain(self.cert, self.key)
         context.set_alpn_protocols(["http/1.1"])  # no HTTP/2, so requests spread over endpoints

@@ -16,7 +16,7 @@ def complete(spec: Json, runtime: Json) -> str:
     """Merge a RuntimeClass into a pod spec. Return the reason for rejection, or ""."""
     if runtime.get("overhead") is not None:
         fixed = trees.members(runtime, "overhead.podFixed")
-        if spec.get("overhead") and not _are_equal(fixed, spec["overhead"]):
+        if spec.get("overhead") and not quantity.are_equal(fixed, spec["overhead"]):
             return _MISMATCH
         spec["overhead"] = dict(fixed)
     if runtime.get("scheduling") is None:
@@ -41,13 +41,7 @@ def fault(spec: Json, runtime: Json | None) -> str:
     overhead = spec.get("overhead")
     if runtime is not None and runtime.get("overhead") is not None:
         fixed = trees.members(runtime, "overhead.podFixed")
-        return "" if _are_equal(fixed, overhead or {}) else _MISMATCH
+        return "" if quantity.are_equal(fixed, overhead or {}) else _MISMATCH
     if overhead is not None:
         return "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
     return ""
-
-
-def _are_equal(first: Json, second: Json) -> bool:
-    return first.keys() == second.keys() and all(
-        quantity.parse(amount) == quantity.parse(second[name]) for name, amount in first.items()
-    )

@@ -63,7 +63,7 @@ def converted(
 def _converted_objects(request_review: Json, response_review: Json, subject: str) -> list[Json]:
     response = response_review.get("response")
     if request_review["apiVersion"].endswith("/v1"):
-        actual, desired = _kind_of(response_review), _kind_of(request_review)
+        actual, desired = trees.gvk_text(response_review), trees.gvk_text(request_review)
         if actual != desired:
             raise failed(subject, f"expected webhook response of {desired}, got {actual}")
     if not isinstance(response, dict):
@@ -76,11 +76,6 @@ def _converted_objects(request_review: Json, response_review: Json, subject: str
         fallback = f"response.result.status was '{result.get('status') or ''}', not 'Success'"
         raise failed(subject, result.get("message") or fallback)
     return trees.items(response, "convertedObjects")
-
-
-def _kind_of(obj: Json) -> str:
-    group, _, version = trees.text(obj, "apiVersion").rpartition("/")
-    return f"{group}/{version}, Kind={trees.text(obj, 'kind')}"
 
 
 def _check_object(before: Json, after: Any, desired: str, index: int, *, is_list: bool) -> str:

@@ -27,7 +27,6 @@ from .job_pods import (
     all_failures_before,
     index_of,
     is_indexed,
-    is_terminating,
     is_tracked,
     new_pod,
     replaces_failed_only,
@@ -103,7 +102,7 @@ def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Act
         yield from _delete(job, removed)
         return
     terminating = (
-        [pod for pod in owned if is_terminating(pod)] if replaces_failed_only(spec) else []
+        [pod for pod in owned if pods.is_terminating(pod)] if replaces_failed_only(spec) else []
     )
     missing = min(desired - len(active) - len(terminating), BURST)
     if missing <= 0:

@@ -40,11 +40,6 @@ def is_relevant(pod: Pod) -> bool:
     return is_tracked(pod) or not pods.is_terminal(pod)
 
 
-def is_terminating(pod: Pod) -> bool:
-    """Whether the pod is being deleted but has not reached a terminal phase."""
-    return pod.metadata.deletion_timestamp is not None and not pods.is_terminal(pod)
-
-
 def was_removed(pod: Pod) -> bool:
     """Whether the Job controller deleted the pod as surplus, which is not a failure."""
     return pod.metadata.deletion_timestamp is not None and not is_tracked(pod)

@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 from .. import pods
 from ..actions import Action, Patch, RecordEvent, replacement_patch
 from . import indexes, job_conditions
-from .job_pods import is_indexed, is_terminating
+from .job_pods import is_indexed
 from .tracking import Counts, Step, uncounted
 
 UNCOUNTED_MAX = 500
@@ -41,7 +41,7 @@ def write_status(
         _with_counts(job, steps, counts),
         active=len(active),
         ready=sum(map(pods.is_ready, active)),
-        terminating=sum(map(is_terminating, owned)),
+        terminating=sum(map(pods.is_terminating, owned)),
     )
     if status.start_time is None and not job.spec.suspend:
         status = msgspec.structs.replace(status, start_time=now)

@@ -39,7 +39,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             if resource in quota.consumers(name):
                 amounts = (usage.get(name, "0") for usage in all_usages)
                 used[name] = quota.total((used.get(name, "0"), *amounts))
-    if hard != status.hard or not _amounts_equal(used, status.used):
+    if hard != status.hard or not quantity.are_equal(used, status.used):
         change = {
             "hard": {**dict.fromkeys(status.hard), **hard},
             "used": {**dict.fromkeys(status.used), **used},
@@ -84,9 +84,3 @@ class Charges:
     def last(self, resource_quota: ResourceQuota, resource: quota.GroupResource) -> int:
         """Return the revision of the quota's last charge for a resource; 0 if none is known."""
         return self._last.get(resource_quota.metadata.uid, {}).get(resource, 0)
-
-
-def _amounts_equal(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    return one.keys() == other.keys() and all(
-        quantity.parse(amount) == quantity.parse(other[name]) for name, amount in one.items()
-    )

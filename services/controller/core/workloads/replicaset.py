@@ -70,7 +70,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     owner = observed.owner
     claimed = yield from claim(owner, selector_of(owner), observed.pods)
     active = [pod for pod in claimed if pods.is_active(pod)]
-    yield from write_status(observed, active, sum(map(_is_terminating, claimed)))
+    yield from write_status(observed, active, sum(map(pods.is_terminating, claimed)))
     if owner.metadata.deletion_timestamp is None:
         yield from scale(owner, active, observed.related)
 
@@ -172,10 +172,6 @@ def _conditions(
 def _status_patch(status: ReplicaSetStatus | ReplicationControllerStatus) -> Json:
     """Return the status patch; `replicas` is written even when it is zero."""
     return replacement_patch(status) | {"replicas": status.replicas}
-
-
-def _is_terminating(pod: Pod) -> bool:
-    return pod.metadata.deletion_timestamp is not None and not pods.is_terminal(pod)
 
 
 def _create_events(owner: Owner) -> WriteEvents:
