@@ -19,6 +19,7 @@ from tests.support.machines.clusters import (
 )
 from tests.support.machines.endpoints import Endpoint
 from tests.support.paths import ROOT
+from tests.support.volume_snapshots import claim, crds, snapshot
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
@@ -28,7 +29,7 @@ FIRST, SECOND = RELEASES = ("8e5c40a", "a2a864b")
 
 The first has no images, PVCs or CRDs; neither has multi-machine clusters.
 """
-LATEST = "2d5bf10"
+THIRD, FOURTH = "2d5bf10", "5d10fb6"
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
 apiVersion: v1
@@ -205,7 +206,7 @@ def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, releas
     assert contents(second, "services,secrets") == before
 
 
-@pytest.mark.parametrize("release", [*RELEASES, LATEST], indirect=True)
+@pytest.mark.parametrize("release", [*RELEASES, THIRD], indirect=True)
 def test_up_replaces_the_services_of_a_running_release(lab, release):
     machine = lab.add("one")
     machine.pybernetes("up", f"--data-dir={machine.data_dir}", RUNTIME, bin=release[1])
@@ -219,3 +220,57 @@ def test_up_replaces_the_services_of_a_running_release(lab, release):
     assert machine.kubectl("get", "pods", container) == before
     machine.pybernetes("down")
     until(machine.pids, set())
+
+
+@pytest.mark.parametrize("release", [FOURTH], indirect=True)
+def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab, release):
+    def field(machine, name, path):
+        return machine.kubectl("get", name, f"-o=jsonpath={{{path}}}")
+
+    def rollbacks(machine):
+        state = field(
+            machine, "deploy/web", r".metadata.annotations.pybernetes\.io/auto-rollback-state"
+        )
+        return json.loads(state or "{}")
+
+    def stored(machine):
+        kinds = "deployments,services,secrets,pvc,pv,crd,volumesnapshots,volumesnapshotcontents"
+        last = rollbacks(machine)["last"]
+        size = field(machine, "nodes", ".items[*].status.capacity.cpu")
+        return contents(machine, kinds), last["revision"], last["failure"], size
+
+    one, two = lab.add("one"), lab.add("two")
+    current_bin, one.bin = one.bin, release[1]
+    one.pybernetes("up", RUNTIME, "--node-cpu=1500m")
+    load_busybox(one)
+    create(one, f"{OBJECTS}---{CRD_AND_PVC}---\n{yaml.safe_dump_all(crds())}")
+    deploy(one, "web", IMAGE, SERVE)
+    one.kubectl("annotate", "deploy/web", "pybernetes.io/auto-rollback=true")
+    until(lambda: "good" in rollbacks(one))
+    crash = {"spec": {"containers": [{"name": "main", "command": ["sh", "-c", "exit 1"]}]}}
+    one.kubectl("patch", "deploy/web", "-p", json.dumps({"spec": {"template": crash}}))
+    deploy(one, "db", IMAGE, "exec sleep 3600", pvc="data")
+    one.kubectl("exec", "deploy/db", "--", "sh", "-c", "echo kept > /data/file")
+    create(one, json.dumps(snapshot("monday")))
+    until(lambda: field(one, "volumesnapshot/monday", ".status.readyToUse"), "true")
+    until(lambda: "last" in rollbacks(one))
+    until(lambda: len(one.kubectl_json("get", "pods")["items"]), 2)
+    ids = ".items[*].status.containerStatuses[*].containerID"
+    before, containers = stored(one), field(one, "pods", ids)
+    assert before[-1] == "1500m"
+    archive = one.data_dir.parent / "old.tar.gz"
+    one.pybernetes("backup", archive)
+
+    one.bin = current_bin
+    assert "The package has changed" in one.pybernetes("up")
+    assert (stored(one), field(one, "pods", ids)) == (before, containers)
+    address = field(one, "service/web", ".spec.clusterIP")
+    until(lambda: Endpoint.of_machine(one).get(address), "ok\n")
+    create(one, json.dumps(claim("copy", restore="monday")))
+    deploy(one, "reader", IMAGE, "exec sleep 3600", pvc="copy")
+    assert one.kubectl("exec", "deploy/reader", "--", "cat", "/data/file") == "kept\n"
+    one.pybernetes("down")
+    until(one.pids, set())
+
+    two.pybernetes("restore", archive)
+    assert stored(two) == before

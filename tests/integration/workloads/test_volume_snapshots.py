@@ -3,7 +3,6 @@
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -11,19 +10,14 @@ from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from tests.support.volume_snapshots import GROUP, claim, crds, pod, snapshot, tree
 from tests.support.waiting import until
-
-GROUP = local_volumes.SNAPSHOT_GROUP
 
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(nodes=2, runtime="fake") as started, started.namespace() as owner:
-        owner.apply(
-            crd("VolumeSnapshotClass", "volumesnapshotclasses", "Cluster"),
-            crd("VolumeSnapshotContent", "volumesnapshotcontents", "Cluster"),
-            crd("VolumeSnapshot", "volumesnapshots", "Namespaced"),
-        )
+        owner.apply(*crds())
         yield started
 
 
@@ -31,44 +25,6 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 def pyb(cluster: Cluster) -> Iterator[Pyb]:
     with cluster.namespace() as namespaced:
         yield namespaced
-
-
-def crd(kind: str, plural: str, scope: str) -> Json:
-    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-    version = {"name": "v1", "served": True, "storage": True}
-    version |= {"schema": {"openAPIV3Schema": schema}, "subresources": {"status": {}}}
-    names = {"kind": kind, "plural": plural}
-    spec = {"group": GROUP, "names": names, "scope": scope, "versions": [version]}
-    result = tree("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{GROUP}", spec)
-    result["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, a test"}
-    return result
-
-
-def tree(api_version: str, kind: str, name: str, spec: Json) -> Json:
-    return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
-def claim(name: str, *, clone: str = "", restore: str = "") -> Json:
-    spec: Json = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    if clone:
-        spec["dataSource"] = {"kind": "PersistentVolumeClaim", "name": clone}
-    if restore:
-        spec["dataSourceRef"] = {"apiGroup": GROUP, "kind": "VolumeSnapshot", "name": restore}
-    return tree("v1", "PersistentVolumeClaim", name, spec)
-
-
-def pod(name: str, **spec: Any) -> Json:
-    """Return a pod that mounts the PVC of the same name."""
-    mounts = [{"name": "data", "mountPath": "/data"}]
-    spec["containers"] = [{"name": "main", "image": "any", "volumeMounts": mounts}]
-    spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]
-    return tree("v1", "Pod", name, spec | {"terminationGracePeriodSeconds": 0})
-
-
-def snapshot(name: str, content: str = "", **spec: Any) -> Json:
-    key = "volumeSnapshotContentName" if content else "persistentVolumeClaimName"
-    spec["source"] = {key: content or "data"}
-    return tree(f"{GROUP}/v1", "VolumeSnapshot", name, spec)
 
 
 def directory(pyb: Pyb, pvc: str) -> Path:
