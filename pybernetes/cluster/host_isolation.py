@@ -36,7 +36,7 @@ def subordinate_id_restriction() -> Restriction | None:
         ids = f"{first}-{first + ID_COUNT - 1}"
         return Restriction(
             "this user has no range in /etc/subuid and /etc/subgid, so images cannot switch users",
-            f'sudo usermod --add-subuids {ids} --add-subgids {ids} "$USER"',
+            f'sudo usermod --add-subuids {ids} --add-subgids {ids} "$(id -un)"',
         )
     if not all(shutil.which(each) for each in ("newuidmap", "newgidmap")):
         is_debian = shutil.which("apt-get") is not None
@@ -67,11 +67,11 @@ def linger_restriction() -> Restriction | None:
         return None
     cause = "systemd stops the cluster at logout"
     if os.geteuid() == 0:
-        return Restriction(cause, "sudo pybernetes install")
+        return Restriction(cause, "pybernetes up && pybernetes install")
     if not delegation.is_lingering():
         return Restriction(cause, 'sudo loginctl enable-linger "$USER"')
     if login[2] == "session-" and delegation.scope_restriction():
-        return Restriction(cause, "systemd-run --user --scope pybernetes up")
+        return Restriction(cause, "pybernetes down && systemd-run --user --scope pybernetes up")
     return None
 
 

@@ -65,7 +65,7 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
         except OSError as error:
             outcome = f"are refused ({error.strerror})"
     cause = f"packets for pods {outcome} because of a routing rule (see `ip rule`)"
-    fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 1"
+    fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 0"  # the proxy has tried 1
     return [Restriction(cause, fix)] if outcome else []
 
 

@@ -1,6 +1,6 @@
 """Runs a complete diagnosis, for `pybernetes why` and a failed `pyb.wait`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -10,13 +10,14 @@ from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connection import Connection
 from pybernetes.component.clock import cluster_clock
 from pybernetes.machinery import errors
-from pybernetes.machinery.resource import Resource
+from pybernetes.machinery.resource import Json, Resource
 
 from . import evidence
 from .core import diagnose, findings
 from .core.findings import Finding, Ref
 from .core.snapshot import BY_RESOURCE
 from .evidence import Addresses, Gap
+from .lookup import get
 from .reading import Reader
 
 
@@ -46,23 +47,25 @@ async def of_object(
     connection: Connection, addresses: Addresses, resource: Resource, name: str, namespace: str
 ) -> Report:
     """Diagnose one object of any kind. Raises ApiError, also if the caller cannot get it."""
-    ref = Ref.to(resource, namespace, name)
-    kind = BY_RESOURCE.get(ref.resource)
-    tree = await connection.client.get_raw(kind.resource if kind else resource, name, namespace)
+    tree = await get(connection.client, resource, name, namespace)
+    return await of_objects(connection, addresses, {Ref.to(resource, namespace, name): tree})
+
+
+async def of_objects(
+    connection: Connection, addresses: Addresses, objects: Mapping[Ref, Json]
+) -> Report:
+    """Diagnose objects of one namespace, or cluster-scoped ones. Raises ApiError."""
     reader = Reader(connection.client)
     snapshot = reader.snapshot
-    if kind:  # the caller may be allowed to get the object, but not to list its kind
-        snapshot.put(msgspec.convert(tree, kind))
-    await reader.around(ref)
+    for ref, tree in objects.items():  # the caller may be allowed to get them, but not to list them
+        if kind := BY_RESOURCE.get(ref.resource):
+            snapshot.put(msgspec.convert(tree, kind))
+    for ref in {each.namespace or each: each for each in objects}.values():
+        await reader.around(ref)
     gaps = reader.gaps()
-    if scope := name if kind is Namespace else ref.namespace:
+    if scope := max(x.name if x.resource == "namespaces" else x.namespace for x in objects):
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
-    now = cluster_clock().now()
-    findings = (
-        diagnose.explain(snapshot, ref, now)
-        if snapshot.find(ref) is not None
-        else diagnose.explain_other(snapshot, ref, tree, now)
-    )
+    findings = diagnose.explain_all(snapshot, objects, cluster_clock().now())
     findings, unread_logs = await evidence.with_logs(connection.rest, findings)
     return Report(findings, gaps + unread_logs)
 

@@ -8,6 +8,11 @@ FIREWALL_REPORT: Final = "firewall.json"
 
 The proxy writes it before it becomes ready, and after each change of the host's firewall.
 """
+USE_FULL: Final = "pybernetes down && pybernetes up --full"
+FULL_PATH: Final = '"$(command -v pybernetes)"'
+"""For sudo, whose PATH has no virtualenv."""
+_USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
+"""A second cluster: a rootless one cannot become root's."""
 
 
 class Restriction(NamedTuple):
@@ -32,14 +37,17 @@ USER_NAMESPACES_OFF: Final = Restriction(
 )
 NAMESPACE_LIMIT: Final = Restriction(
     "a limit on namespaces in /proc/sys/user is reached",
-    "sudo sysctl user.max_user_namespaces=65536 user.max_net_namespaces=65536",
+    "sudo sysctl "
+    + " ".join(
+        f"user.max_{each}_namespaces=65536" for each in ("user", "net", "mnt", "pid", "ipc", "uts")
+    ),
 )
 UNPRIVILEGED_CONTAINER: Final = Restriction(
     "Pybernetes runs in an unprivileged container, which forbids namespaces and mounts",
     "start that container with `docker run --privileged` (GitLab Runner: `privileged = true`)",
 )
 NAMESPACES_DENIED: Final = Restriction(
-    "the kernel or a security policy forbids user namespaces", "sudo pybernetes up"
+    "the kernel or a security policy forbids user namespaces", _USE_ROOT
 )
 NAMESPACES: Final = (
     *(APPARMOR, USER_NAMESPACES_OFF, NAMESPACE_LIMIT),
@@ -59,9 +67,7 @@ NO_CONTROLLERS: Final = Restriction(
     "the cpu or memory cgroup controller is not available",
     "boot with cgroup_enable=memory; in a container, have its engine delegate both controllers",
 )
-NO_DELEGATION: Final = Restriction(
-    "rootless limits need systemd with cgroup v2", "sudo pybernetes up"
-)
+NO_DELEGATION: Final = Restriction("rootless limits need systemd with cgroup v2", _USE_ROOT)
 NO_USER_MANAGER: Final = Restriction(
     "rootless limits need a login session or lingering", 'sudo loginctl enable-linger "$USER"'
 )
@@ -74,13 +80,13 @@ NOT_DELEGATED: Final = Restriction(
     "sudo mkdir -p /etc/systemd/system/user@.service.d"
     " && printf '[Service]\\nDelegate=cpu memory pids\\n'"
     " | sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo systemctl daemon-reload"
-    "  # then reboot",
+    " && echo Now reboot",
 )
 NO_SCOPE: Final = Restriction(
-    "this node was started without cgroups", "stop the cluster, and start it with `pybernetes up`"
+    "this node was started without cgroups", "pybernetes down && pybernetes up"
 )
 
-_WAITING: Final = re.compile(r"the container needs namespaces for \w+, but (.*)")
+_WAITING: Final = re.compile(r"the container needs namespaces for \w+, but (.*?)\. Fix: .*")
 
 
 def format_waiting(feature: str, restriction: Restriction) -> str:
@@ -89,6 +95,9 @@ def format_waiting(feature: str, restriction: Restriction) -> str:
 
 
 def parse_waiting(message: str) -> Restriction | None:
-    """Undo `format_waiting`. The whole message must match: others can quote a pod's own text."""
+    """Undo `format_waiting`. The whole message must match: others can quote a pod's own text.
+
+    The fix is always this release's, not the message's.
+    """
     match = _WAITING.fullmatch(message)
-    return next((each for each in NAMESPACES if match and match[1] == str(each)), None)
+    return next((each for each in NAMESPACES if match and match[1] == each.cause), None)

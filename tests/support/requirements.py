@@ -108,6 +108,7 @@ REQUIREMENTS = {
     ),
     "micromamba": Requirement(advice="install micromamba", required_in_ci=False),
     "jq": Requirement("jq"),
+    "sysctl": Requirement("procps"),
     "ip": Requirement("iproute2"),
     "iperf3": Requirement("iperf3"),
     "iptables": Requirement("iptables"),

@@ -20,7 +20,7 @@ def add_command(commands: Commands) -> None:
         "object",
         nargs="?",
         metavar="KIND/NAME",
-        help="the object; a bare name is a pod (default: everything)",
+        help="the object; a bare name matches any kind (default: everything)",
     )
     add("object_name", nargs="?", metavar="NAME", help="its name, if KIND is given on its own")
     add(
@@ -61,7 +61,7 @@ def _why(arguments: argparse.Namespace) -> int:
         raise ClusterError("--to-namespace and --port need --to")
     if arguments.node or arguments.to is not None:
         flag = "--node" if arguments.node else "--to"
-        if kind != "pods":
+        if not name or kind not in ("", "pods"):
             raise ClusterError(f"{flag} needs a pod: pybernetes why pod/NAME {flag} ...")
         if arguments.json:
             raise ClusterError(f"--json cannot be used with {flag}")
@@ -72,11 +72,11 @@ def _why(arguments: argparse.Namespace) -> int:
 
 
 def _object(first: str | None, second: str | None) -> tuple[str, str]:
-    """Return the kind and the name, or two empty strings. Raises ClusterError."""
+    """Return the kind and the name, each empty if it is not given. Raises ClusterError."""
     if first is None:
         return "", ""
     reference = first if second is None else f"{first}/{second}"
-    kind, _, name = reference.partition("/") if "/" in reference else ("pods", "", reference)
-    if not kind or not name or "/" in name:
-        raise ClusterError(f"{reference!r}: expected KIND/NAME, KIND NAME, or the name of a pod")
+    kind, _, name = reference.partition("/") if "/" in reference else ("", "", reference)
+    if reference.startswith("/") or not name or "/" in name:
+        raise ClusterError(f"{reference!r}: expected KIND/NAME, KIND NAME or NAME")
     return "pods" if kind.lower() in POD_KINDS else kind, name

@@ -2,7 +2,8 @@
 
 import argparse
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 from functools import partial
 
 import orjson
@@ -15,12 +16,13 @@ from pybernetes.client.resources import UnknownResource
 from pybernetes.cluster import data_dirs, hints
 from pybernetes.cluster.current import is_same_cluster, local_cluster
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.diagnosis import evidence, report
+from pybernetes.diagnosis import evidence, lookup, report
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, reworded, to_json
 from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.operations.doctor import pasting
 from pybernetes.operations.doctor.findings import of_host, with_hint
 from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
 
@@ -38,7 +40,7 @@ def addresses_of(spec: ClusterSpec | None) -> Addresses:
 
 
 def run(arguments: argparse.Namespace, kind: str, name: str) -> str:
-    """Return the command's output; `kind` is empty for all objects. Raises ClusterError."""
+    """Return the command's output. An empty `kind` or `name` matches all. Raises ClusterError."""
     try:
         return asyncio.run(_run(arguments, kind, name))
     except errors.Unauthorized as error:
@@ -50,17 +52,17 @@ def run(arguments: argparse.Namespace, kind: str, name: str) -> str:
 async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
     async with AsyncExitStack() as resources:
         connection, spec = await _connect(arguments, resources)
-        namespace = arguments.namespace or (connection.access.namespace if kind else "")
+        namespace = arguments.namespace or (connection.access.namespace if name else "")
         try:
             if arguments.to is not None:
                 from .connection import Query, evaluate
 
                 target = (arguments.to, arguments.to_namespace, arguments.port)
                 return await evaluate(connection.client, spec, Query(namespace, name, *target))
-            reporter = _Reporter(connection, spec, namespace, name, arguments.json)
+            reporter = _Reporter(connection, spec, namespace, name, arguments)
             if arguments.node:
                 return await reporter.pod_on(arguments.node)
-            return await (reporter.pod() if kind == "pods" else reporter.other(kind))
+            return await (reporter.objects(kind) if name else reporter.everything())
         except _UNREACHABLE as error:
             raise ClusterError(printable(await _unreachable(connection, spec, error))) from error
 
@@ -134,64 +136,65 @@ class _Reporter:
         spec: ClusterSpec | None,
         namespace: str,
         name: str,
-        json: bool,
+        arguments: argparse.Namespace,
     ) -> None:
         self._connection = connection
         self._spec = spec
         self._addresses = addresses_of(spec)
         self._namespace = namespace
         self._name = name
-        self._json = json
+        self._arguments = arguments
 
-    async def other(self, kind: str) -> str:
-        connection, addresses, namespace = self._connection, self._addresses, self._namespace
-        if not kind:
-            diagnosis = await report.of_cluster(connection, addresses, namespace)
-            if namespace:
-                return await self._output(diagnosis, f"namespace {namespace}")
-            return await self._output(await self._with_machines(diagnosis), "the cluster")
-        resource = await connection.resources.resolve(kind)
-        if resource == Pod.resource:
-            return await self.pod()
-        ref = Ref.to(resource, namespace, self._name)
+    async def everything(self) -> str:
+        diagnosis = await report.of_cluster(self._connection, self._addresses, self._namespace)
+        if self._namespace:
+            return await self._output(diagnosis, f"namespace {self._namespace}")
+        return await self._output(await self._with_machines(diagnosis), "the cluster")
+
+    async def objects(self, kind: str) -> str:
         try:
-            diagnosis = await report.of_object(
-                connection, addresses, resource, self._name, namespace
-            )
+            objects, gaps = await self._find(kind)
+            diagnosis = await report.of_objects(self._connection, self._addresses, objects)
+        except errors.ApiError as error:
+            if kind in ("", "pods"):  # the scheduler's explanation works without the API server
+                with suppress(errors.ApiError):
+                    diagnosis = Report([], [Gap.of("API server", error)])
+                    return await self._output(diagnosis, "", await self._scheduler())
+            raise
+        reply = None
+        for ref in objects:
+            if ref.resource == "nodes":
+                diagnosis = await self._with_machines(diagnosis, ref)
+            elif ref.resource == "pods":
+                try:
+                    reply = await self._scheduler()
+                except errors.ApiError as error:
+                    gaps.append(Gap.of("scheduler", error))
+        diagnosis = Report(diagnosis.findings, diagnosis.gaps + gaps)
+        return await self._output(diagnosis, ", ".join(map(str, objects)), reply)
+
+    async def _find(self, kind: str) -> tuple[dict[Ref, Json], list[Gap]]:
+        """Return at least one object. Raises ApiError, ClusterError."""
+        client, name, namespace = self._connection.client, self._name, self._namespace
+        if not kind:
+            objects, gaps = await lookup.find(client, name, namespace)
+            if objects:
+                return objects, gaps
+            text = printable(f'"{name}" not found in namespace {namespace} or at cluster scope')
+            raise ClusterError("\n".join([text, *report.blocks(Report([], gaps))]))
+        resource = (
+            Pod.resource if kind == "pods" else await self._connection.resources.resolve(kind)
+        )
+        ref = Ref.to(resource, namespace, name)
+        try:
+            return {ref: await lookup.get(client, resource, name, namespace)}, []
         except errors.NotFound as error:
             raise _not_found(ref) from error
-        if resource == Node.resource:
-            diagnosis = await self._with_machines(diagnosis, ref)
-        return await self._output(diagnosis, str(ref))
 
     async def _with_machines(self, diagnosis: Report, node: Ref | None = None) -> Report:
         findings, gaps = await _of_machines(self._spec)
         findings = [each for each in findings if node in (None, each.chain[0])]
         return Report(findings + diagnosis.findings, diagnosis.gaps + gaps)
-
-    async def pod(self) -> str:
-        """Return the findings and the scheduler's explanation, which works without the API
-        server.
-        """
-        ref = Ref.to(Pod.resource, self._namespace, self._name)
-        reply, gaps = None, []
-        try:
-            reply = await self._scheduler()
-        except errors.ApiError as error:
-            gaps.append(Gap.of("scheduler", error))
-        try:
-            diagnosis = await report.of_object(
-                self._connection, self._addresses, Pod.resource, self._name, self._namespace
-            )
-        except errors.NotFound as error:
-            raise _not_found(ref) from error
-        except errors.ApiError as error:
-            if reply is None:
-                raise
-            diagnosis = Report([], [Gap.of("API server", error)])
-        return await self._output(
-            Report(diagnosis.findings, diagnosis.gaps + gaps), str(ref), reply
-        )
 
     async def pod_on(self, node: str) -> str:
         try:
@@ -218,7 +221,13 @@ class _Reporter:
         if spec:
             select = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))
             diagnosis = diagnosis._replace(findings=reworded(diagnosis.findings, select))
-        if self._json:
+        kubectl = _kubectl(self._arguments, spec)
+        findings = [
+            replace(each, next=pasting.with_program(pasting.with_kubectl(each.next, kubectl)))
+            for each in diagnosis.findings
+        ]
+        diagnosis = diagnosis._replace(findings=findings)
+        if self._arguments.json:
             tree: Json = {
                 "findings": [to_json(each) for each in diagnosis.findings],
                 "unchecked": [each._asdict() for each in diagnosis.gaps],
@@ -233,6 +242,13 @@ class _Reporter:
         elif not diagnosis.findings:
             first.append(printable(f"No problems found in {subject}."))
         return "\n\n".join([*first, *report.blocks(diagnosis)])
+
+
+def _kubectl(arguments: argparse.Namespace, spec: ClusterSpec | None) -> list[str]:
+    """Return the words that run kubectl on the cluster that was diagnosed."""
+    values = {"--kubeconfig": arguments.kubeconfig, "--context": arguments.context}
+    flags = [f"{flag}={value}" for flag, value in values.items() if value]
+    return pasting.kubectl_for(spec) if spec and not flags else ["kubectl", *flags]
 
 
 def _not_found(ref: Ref) -> ClusterError:

@@ -170,6 +170,6 @@ export function findingCard({ severity, reason, summary, chain, count: affected,
  * @param {string} text
  */
 function withCode(text) {
-  const start = text.search(/(?<=^|: )(kubectl|pybernetes) /);
+  const start = text.search(/(?<=^|: )(kubectl|pybernetes|docker|echo|sh|sudo) /);
   return start < 0 ? [text] : [text.slice(0, start), h("code", {}, text.slice(start))];
 }

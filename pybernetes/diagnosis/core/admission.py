@@ -2,15 +2,18 @@
 
 import re
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from pybernetes.api.admissionregistration_v1 import ValidatingAdmissionPolicy
-from pybernetes.api.core_v1 import Namespace, ResourceQuota, ServiceAccount
+from pybernetes.api.core_v1 import ResourceQuota, ServiceAccount
 from pybernetes.api.scheduling_v1 import PriorityClass
 
+from . import changes
 from .findings import Ref, command, kubectl
-from .inquiry import APPLY_GRACE, Cause
+from .inquiry import APPLY_GRACE, Cause, Inquiry
+from .snapshot import controller_reference
 
+_CLAIM: Final = re.compile(r"^Create Claim |failed to create PVC ")
 _QUOTA: Final = re.compile(r"(exceeded|failed) quota: ([^\s,:]+)")
 _DENIAL: Final = re.compile(r'admission webhook "([^"]+)" denied the request')
 _UNREACHABLE: Final = re.compile(r'failed calling webhook "([^"]+)"')
@@ -24,9 +27,19 @@ _WEBHOOKS: Final = command(
 )
 
 
-def refusal(ref: Ref, top: Ref, message: str, since: datetime) -> Cause:
-    """Return the cause that a FailedCreate message of `ref` names. `top` has the template."""
-    edit, namespace = kubectl("edit", top), ref.namespace
+def refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> Cause:
+    """Return the cause that a workload's FailedCreate message names."""
+    ref, top, namespace = Ref.of(workload), inquiry.top(workload), workload.metadata.namespace
+
+    def change(advice: str) -> str:
+        if (
+            _CLAIM.search(message)
+            and ref.kind == "StatefulSet"
+            and not controller_reference(workload)
+        ):
+            advice = "Correct volumeClaimTemplates; the pods keep running"
+            return changes.recreate(workload, advice, "--cascade=orphan")
+        return changes.step(inquiry, workload, advice)
 
     def cause(reason: str, summary: str, step: str, *root: Ref) -> Cause:
         return Cause(reason, summary, (ref, *root), [message], step, due=since + APPLY_GRACE)
@@ -34,7 +47,7 @@ def refusal(ref: Ref, top: Ref, message: str, since: datetime) -> Cause:
     if match := _DENIAL.search(message):
         summary = f'Admission webhook "{match[1]}" denies the pods of {top.title}.'
         return cause(
-            "WebhookDenied", summary, f"Change the pod template to satisfy the webhook: {edit}"
+            "WebhookDenied", summary, change("Change the pod template to satisfy the webhook")
         )
     if match := _UNREACHABLE.search(message):
         summary = f'Admission webhook "{match[1]}" cannot be called, so no pod is created.'
@@ -44,19 +57,18 @@ def refusal(ref: Ref, top: Ref, message: str, since: datetime) -> Cause:
         root = Ref.to(ValidatingAdmissionPolicy.resource, "", match[1])
         summary = f"{root.title} denies the pods of {top.title}."
         return cause(
-            "PolicyDenied", summary, f"Change the pod template to satisfy the policy: {edit}", root
+            "PolicyDenied", summary, change("Change the pod template to satisfy the policy"), root
         )
     if match := _QUOTA.search(message):
         root = Ref.to(ResourceQuota.resource, namespace, match[2])
         if match[1] == "failed":
             summary = f"{root.title} requires resource requests or limits that are not set."
-            step = f"Set the missing requests or limits in the pod template: {edit}"
+            step = change("Set the missing requests or limits in the pod template")
             return cause("QuotaRequiresResources", summary, step, root)
-        step = f"Raise the quota, or request fewer resources: {kubectl('describe', root)}"
+        step = f"Request fewer resources, or raise the quota: {kubectl('edit', root)}"
         return cause("QuotaExceeded", f'ResourceQuota "{root.name}" is exceeded.', step, root)
     if match := _POD_SECURITY.search(message):
-        labels = kubectl("get", Ref.to(Namespace.resource, "", namespace), "--show-labels")
-        step = f"Correct the pods' securityContext, or change the namespace's level: {labels}"
+        step = change("Change the namespace's level, or correct the pods' securityContext")
         summary = f'The pods of {top.title} violate PodSecurity "{match[1]}".'
         return cause("PodSecurityDenied", summary, step)
     if match := _ACCOUNT.search(message):
@@ -68,11 +80,10 @@ def refusal(ref: Ref, top: Ref, message: str, since: datetime) -> Cause:
     if match := _PRIORITY.search(message):
         root = Ref.to(PriorityClass.resource, "", match[1])
         summary = f'PriorityClass "{root.name}" does not exist.'
-        step = f"Create the PriorityClass, or correct priorityClassName: {edit}"
+        step = change("Create the PriorityClass, or correct priorityClassName")
         return cause("PriorityClassNotFound", summary, step, root)
     if _LIMIT_RANGE.search(message):
-        ranges = command(namespace, ["describe", "limitranges"])
-        step = f"Set requests and limits within the allowed range: {ranges}"
+        step = change("Set requests and limits within the allowed range")
         return cause("LimitRangeDenied", f"A LimitRange denies the pods of {top.title}.", step)
     summary = f"The API server rejects the objects that {top.title} tries to create."
-    return cause("FailedCreate", summary, f"Correct the template: {edit}")
+    return cause("FailedCreate", summary, change("Correct the template"))

@@ -14,8 +14,9 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions, names
+from pybernetes.rules import pod_configuration
 
-from . import probes
+from . import changes, probes
 from .findings import LogRequest, Ref, command, kubectl
 from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, created, message_of, pluralize
 from .probes import Run
@@ -39,6 +40,7 @@ _MISSING_ITEM: Final = re.compile(r'volume "([^"]+)" : .*non-existent (config|se
 _BACK_OFF: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
 _LOGIN_EVENTS: Final = ("FailedToRetrieveImagePullSecret", "FailedToRetrieveDockerLogin")
 _RATE_LIMIT: Final = re.compile(r"toomanyrequests|too many requests", re.IGNORECASE)
+_NO_IMAGES: Final = re.compile(r"no image provides a command|this node does not use images")
 _EXIT_CODES: Final = {126: "the command is not executable", 127: "a command was not found"}
 _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in signal.Signals}
 
@@ -49,7 +51,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
     waiting, end = status.state.waiting, status.state.terminated
     if waiting is not None and (restriction := host_restrictions.parse_waiting(waiting.message)):
         summary = f"{run.title} cannot start on its node: {restriction.cause}."
-        evidence = [waiting.message.removesuffix(f", but {restriction}")]
+        evidence = [waiting.message.partition(", but ")[0]]
         step = f"On the node's host: {restriction.fix}"
         return Cause("HostRestriction", summary, (Ref.of(run.pod),), evidence, step)
     if waiting is not None and waiting.reason != "CrashLoopBackOff" and waiting.message:
@@ -122,12 +124,22 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
     else:
         reason, summary = f"{root.kind}NotFound", f"{root.title} does not exist."
         create_args = ["secret", "generic"] if is_secret else ["configmap"]
-        create = command(root.namespace, ["create", *create_args, name, "--from-literal=KEY=VALUE"])
-        step = f"Correct the reference, or create the {root.kind}: {create}"
+        values = (f"--from-literal={each}=VALUE" for each in _keys(pod, root) or ["KEY"])
+        create = command(root.namespace, ["create", *create_args, name, *values])
+        step = f"Correct the reference, or create the {root.kind} with your values: {create}"
         if names.dns1123_subdomain(name):  # kubectl could parse it as an option
             step = "Correct the reference, which is not a valid name."
     chain = (Ref.of(pod), root)
     return Cause(reason, summary, chain, [message], step, due=created(pod) + APPLY_GRACE)
+
+
+def _keys(pod: Pod, source: Ref) -> list[str]:
+    """Return the keys of a ConfigMap or Secret that a pod requires."""
+    keys: set[str] = set()
+    for kind, name, use in pod_configuration.references(pod.spec):
+        if (kind, name) == (source.kind, source.name) and not use.optional:
+            keys.update(each.key for each in getattr(use, "items", [use]) if hasattr(each, "key"))
+    return sorted(keys)
 
 
 def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
@@ -151,17 +163,19 @@ def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
 
 def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Cause:
     pod, ref = run.pod, Ref.of(run.pod)
-    due, edit = created(pod) + APPLY_GRACE, kubectl("edit", inquiry.top(pod))
+    due = created(pod) + APPLY_GRACE
     if reason in _PULL_REASONS:
         secrets = inquiry.warnings(pod, *_LOGIN_EVENTS)[:1]
         evidence = [_BACK_OFF.sub("", message), *map(message_of, secrets)]
         summary = f'{run.title} cannot pull image "{run.container.image}".'
-        step = f"Check the image's name and tag, the registry and imagePullSecrets: {edit}"
+        advice = "Check the registry, or correct the image's name, its tag or imagePullSecrets"
+        step = changes.step(inquiry, pod, advice)
         if _RATE_LIMIT.search(message):
             summary = f"{summary.removesuffix('.')}: the registry's rate limit is reached (429)."
             step = (
-                "Wait for the retry, or raise the limit with a login: imagePullSecrets, or `docker"
-                " login` and `pybernetes up --docker-login`. `pybernetes load` needs no registry."
+                "Wait for the retry, load the image from a file or from Docker, or raise the limit"
+                " with imagePullSecrets or with your own login: docker login && pybernetes down"
+                " && pybernetes up --docker-login"
             )
         return Cause("ImagePullBackOff", summary, (ref,), evidence, step, due=due)
     if missing := missing_configuration(pod, message):
@@ -171,21 +185,22 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         summary = f"{inquiry.subject(pod)} cannot mount a volume."
         return Cause("FailedMount", summary, (ref,), [message], step, due=due)
     subject = "command" if reason == "RunContainerError" else "settings"
-    step = f"Correct the container's {subject}: {edit}"
+    step = changes.step(inquiry, pod, f"Correct the container's {subject}")
+    if _NO_IMAGES.search(message):
+        step = f"Run pods on their images: {host_restrictions.USE_FULL}"
     return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
 
 
 def _out_of_memory(inquiry: Inquiry, run: Run) -> Cause:
     pod, container = run.pod, run.container
     pod_limits = pod.spec.resources.limits if pod.spec.resources else {}
-    edit = kubectl("edit", inquiry.top(pod))
     if limit := container.resources.limits.get("memory") or pod_limits.get("memory"):
         summary = f"{run.title} was OOM-killed; its memory limit is {limit}."
-        step = f"Raise resources.limits.memory, or reduce the container's memory use: {edit}"
+        advice = "Raise resources.limits.memory, or reduce the container's memory use"
     else:
         summary = f"{run.title} was OOM-killed; it has no memory limit."
-        step = f"Set resources.requests.memory to the amount that the container needs: {edit}"
-    return Cause("OOMKilled", summary, (Ref.of(pod),), (), step)
+        advice = "Set resources.requests.memory to the amount that the container needs"
+    return Cause("OOMKilled", summary, (Ref.of(pod),), (), changes.step(inquiry, pod, advice))
 
 
 def _is_final(run: Run) -> bool:

@@ -138,6 +138,21 @@ def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> lis
     return _fold(inquiry, _without_symptoms(located))
 
 
+def explain_all(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> list[Finding]:
+    """Explain objects of any kinds. A cause that several share is shown with its longest chain."""
+    findings = [
+        finding
+        for ref, obj in objects.items()
+        for finding in (
+            explain(snapshot, ref, now)
+            if snapshot.find(ref)
+            else explain_other(snapshot, ref, obj, now)
+        )
+    ]
+    findings.sort(key=lambda each: len(each.chain))
+    return sorted({(x.reason, x.summary, x.chain[-1]): x for x in findings}.values(), key=_rank)
+
+
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
     """Yield each object that may have a fault, once."""
     suspects = (*snapshot.suspect_pods(), *snapshot.warned_pods())

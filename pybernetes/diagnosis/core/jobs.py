@@ -7,7 +7,7 @@ from typing import Any, Final
 from pybernetes.api.batch_v1 import CronJob, Job
 from pybernetes.api.core_v1 import Pod
 
-from . import pods, workloads
+from . import changes, pods, workloads
 from .findings import WARNING, Ref, kubectl
 from .inquiry import (
     Cause,
@@ -74,7 +74,9 @@ def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     pod = _last_failed_pod(inquiry, job)
     if pod is None or failure.reason == "DeadlineExceeded":
         evidence = [condition_text, f"It has {pluralize(job.status.failed, 'failed pod')}."]
-        step = f"Fix the cause and create the Job again: {kubectl('describe', ref)}"
+        step = changes.step(
+            inquiry, job, "Fix the cause, or raise the limit that the Job has reached"
+        )
         yield Cause(
             "JobFailed", f"{ref.title} has failed ({failure.reason}).", (ref,), evidence, step
         )
@@ -109,7 +111,7 @@ def _sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     evidence = [f"Container {abbreviate(ends)} has completed."]
     advice = "If it is a sidecar, move it to initContainers, with restartPolicy: Always"
     due = max(clamp_time(each.finished_at) for each in ends.values()) + SIDECAR_GRACE
-    step = f"{advice}: {kubectl('edit', owner)}" if owner.kind == "CronJob" else f"{advice}."
+    step = changes.step(inquiry, pod, advice)
     yield Cause("SidecarKeepsJobRunning", summary, (Ref.of(pod),), evidence, step, WARNING, due)
 
 

@@ -76,5 +76,5 @@ def sync_errors(inquiry: Inquiry) -> Iterator[Cause]:
         if obj and error.time >= inquiry.now - SYNC_ERROR_RECENCY:
             ref = Ref.of(obj)
             summary = f"The {error.controller} controller cannot sync {ref.title}."
-            step = "Read logs/controller.log in the cluster's data directory."
+            step = "Read its log: pybernetes logs controller"
             yield Cause("SyncError", summary, (ref,), [error.message], step, WARNING, unless=ref)

@@ -9,8 +9,8 @@ from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
 
-from . import containers, nodes, probes, storage
-from .findings import WARNING, LogRequest, Ref, command, kubectl
+from . import changes, containers, nodes, probes, storage
+from .findings import WARNING, LogRequest, Ref, kubectl
 from .inquiry import (
     APPLY_GRACE,
     CONTROLLER_GRACE,
@@ -35,10 +35,9 @@ START_GRACE: Final = timedelta(minutes=5)
 _NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: [a-z]|$)")
 _COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
 _SCHEDULING_STEPS: Final = (
-    ("Insufficient", "Lower the pod's resource requests, or add nodes"),
-    ("node affinity/selector", "Correct the pod's nodeSelector or affinity, or label a node"),
-    ("taint", "Add a toleration to the pod, or remove the taint"),
-    ("unschedulable", "Uncordon a node"),
+    ("Insufficient", "Add nodes, or lower the pod's resource requests"),
+    ("node affinity/selector", "Label a node, or correct the pod's nodeSelector or affinity"),
+    ("taint", "Remove the taint, or add a toleration to the pod"),
 )
 
 
@@ -135,18 +134,29 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
         return node_cause.through(ref)
     message = scheduled.message
     reasons = inquiry.once(("unschedulable", message), lambda: _reasons(message))
-    advice = next((step for word, step in _SCHEDULING_STEPS if word in reasons), "Check the nodes")
     # Preempted pods, or the old pods of a rollout, are about to make room.
     is_making_room = pod.status.nominated_node_name or inquiry.top(pod) in _shrinking(inquiry)
     due = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
     summary = f"{subject} cannot be scheduled: {reasons}."
-    step = f"{advice}: {command('', ['describe', Node.resource.plural])}"
-    if "node affinity/selector" in reasons and (labels := _absent_labels(inquiry, pod)):
-        node = Ref.of(min(inquiry.snapshot.list(Node), key=lambda each: each.metadata.name))
-        step = f"No node has a label that the pod needs. {advice}: "
-        step += kubectl("label", node, *labels)
+    step = _scheduling_step(inquiry, pod, reasons)
     refusals = [message_of(each) for each in inquiry.warnings(pod, NOT_TRIGGERED)[:1]]
     return Cause("Unschedulable", summary, (ref,), [message, *refusals], step, due=due)
+
+
+def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> str:
+    all_nodes = inquiry.snapshot.list(Node)
+    if "node affinity/selector" in reasons and (labels := _absent_labels(inquiry, pod)):
+        label = kubectl("label", min(map(Ref.of, all_nodes)), *labels)
+        advice = "Correct the pod's nodeSelector or affinity, or label a node"
+        return f"No node has a label that the pod needs. {advice}: {label}"
+    if advice := next((step for word, step in _SCHEDULING_STEPS if word in reasons), ""):
+        return changes.step(inquiry, pod, advice)
+    cordoned = inquiry.once(
+        "cordoned", lambda: sorted(Ref.of(x) for x in all_nodes if x.spec.unschedulable)
+    )
+    if "unschedulable" in reasons and cordoned:
+        return f"Uncordon a node: {kubectl('uncordon', cordoned[0])}"
+    return "Check the nodes: kubectl describe nodes"
 
 
 def _absent_labels(inquiry: Inquiry, pod: Pod) -> list[str]:

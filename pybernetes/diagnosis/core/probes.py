@@ -13,7 +13,8 @@ from pybernetes.api.core_v1 import (
     Probe,
 )
 
-from .findings import LogRequest, Ref, kubectl
+from . import changes
+from .findings import LogRequest, Ref
 from .inquiry import (
     EVENT_LIFETIME,
     Cause,
@@ -164,7 +165,6 @@ def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | N
         f"{run.title} {effect} because its {kind.lower()} probe fails.",
         (ref,),
         [f"Probe: {describe(probe)}", *([message_of(event)] if event else [])],
-        f"Fix the application, or correct its {kind.lower()}Probe:"
-        f" {kubectl('edit', inquiry.top(run.pod))}",
+        changes.step(inquiry, run.pod, f"Fix the application, or correct its {kind.lower()}Probe"),
         log=LogRequest(ref.namespace, ref.name, run.container.name, previous=False),
     )

@@ -8,6 +8,7 @@ from typing import Any, Final
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Container, ContainerPort, Pod, Service, ServicePort
 from pybernetes.machinery import labels, well_known
+from pybernetes.machinery.host_restrictions import USE_FULL
 
 from . import network_policies
 from .findings import ERROR, WARNING, Ref, Severity, command, kubectl
@@ -71,7 +72,7 @@ def _unbound(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
             is_expected = not service.spec.selector or route.port_name in routed_ports
             if is_expected and not inquiry.is_explaining:
                 continue
-            advice = "Use root or `pybernetes up --full`, or choose a port from 1024"
+            advice = f"Run `{USE_FULL}`, or choose a port from 1024"
         summary = f"The proxy cannot listen on {route.address} for {ref.title}."
         step = f"{advice}: {kubectl('edit', ref)}"
         yield Cause("FailedListen", summary, (ref,), [route.error], step)

@@ -55,8 +55,8 @@ def _unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cause]:
         class_names = abbreviate(each.metadata.name for each in snapshot.list(StorageClass))
         evidence = [f"Existing StorageClasses: {class_names}."] * bool(class_names)
         summary = f'StorageClass "{class_name}" does not exist.'
-        step = "Recreate the PVC with another storageClassName, or create the class"
-        step += f", for example with local volumes: {_create_class(class_name)}"
+        step = "Recreate the PVC, and any StatefulSet that made it, with another storageClassName."
+        step += f" Or create the class, for example with local volumes: {_create_class(class_name)}"
         yield Cause("StorageClassNotFound", summary, chain, evidence, step, due=due)
     else:
         yield from _pending(inquiry, pvc, snapshot.get(StorageClass, "", class_name))

@@ -40,17 +40,20 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
     failure = condition(deployment, "ReplicaFailure")
     counts = _counts(desired, status.updated_replicas, status.available_replicas)
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
-        yield admission.refusal(ref, ref, failure.message, last_transition(failure))._replace(
-            unless=ref
-        )
+        yield admission.refusal(
+            inquiry, deployment, failure.message, last_transition(failure)
+        )._replace(unless=ref)
     elif progress is not None and progress.status == "False" and _is_observed(deployment):
         if progress.reason == "ReplicaSetCreateError":
-            yield admission.refusal(ref, ref, progress.message, last_transition(progress))
+            yield admission.refusal(
+                inquiry, deployment, progress.message, last_transition(progress)
+            )
             return
         summary = f"The rollout of {ref.title} has exceeded its progress deadline."
-        step = (
-            f"Find out why the new pods are not ready, or roll back: {kubectl('rollout undo', ref)}"
-        )
+        advice = "Find out why the new pods are not ready"
+        step = f"{advice}: {kubectl('describe', ref)}"
+        if len(inquiry.snapshot.owned_by(deployment)) > 1 and not deployment.spec.paused:
+            step = f"{advice}, or roll back: {kubectl('rollout undo', ref)}"
         yield Cause(progress.reason, summary, (ref,), [progress.message, counts], step, unless=ref)
     elif inquiry.is_explaining and deployment.spec.paused:
         step = f"Resume the rollout: {kubectl('rollout resume', ref)}"
@@ -64,13 +67,13 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
     desired, status = _desired_replicas(replica_set), replica_set.status
     if status.available_replicas >= desired:
         return
-    ref, failure = Ref.of(replica_set), condition(replica_set, "ReplicaFailure")
+    failure = condition(replica_set, "ReplicaFailure")
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
         # The condition keeps its first message, even if a later attempt fails for another reason.
         events = inquiry.warnings(replica_set, "FailedCreate")[:1]
         newer = [message_of(each) for each in events if last_seen(each) > last_transition(failure)]
         message = newer[0].removeprefix("Error creating: ") if newer else failure.message
-        yield admission.refusal(ref, inquiry.top(replica_set), message, last_transition(failure))
+        yield admission.refusal(inquiry, replica_set, message, last_transition(failure))
     yield from _rejected_pods(inquiry, replica_set)
     if inquiry.is_explaining:
         yield _rolling(replica_set, f"{status.available_replicas} of {desired} pods are available.")
@@ -122,7 +125,7 @@ def refused(inquiry: Inquiry, owner: Object, succeeded: datetime | None = None) 
     if newest <= last:
         since = max(newest, min(map(first_seen, events)))
         message = message_of(events[0]).removeprefix("Error creating: ")
-        yield admission.refusal(Ref.of(owner), inquiry.top(owner), message, since)
+        yield admission.refusal(inquiry, owner, message, since)
 
 
 def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:

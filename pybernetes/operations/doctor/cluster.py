@@ -9,10 +9,13 @@ from pybernetes.cluster import control
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.rootless_network import failure
 from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.host_restrictions import USE_FULL
 
 from .. import status
+from ..in_docker.container import DATA
+from . import pasting
 from .checks import ERROR, OK, WARNING, Check
-from .findings import NO_DNS, USE_FULL
+from .findings import NO_DNS
 from .pods import PodError, run_probes
 
 ACTIONS: Final = {
@@ -37,7 +40,12 @@ def checks(
     supervisor = cluster_status["supervisor"]
     if problem := status.PROBLEMS.get(supervisor["state"]):
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
-        yield Check("cluster", severity, problem.format(pid=supervisor["pid"]), "pybernetes up")
+        pid, fix = supervisor["pid"], "pybernetes up"
+        if supervisor["state"] == "unresponsive":
+            kill = f"{'sudo ' * pasting.is_sudo()}kill -9 {pid}"
+            is_in_docker = str(spec.data_dir) == DATA  # the user's shell has other pids
+            fix = f"{'pybernetes down' if is_in_docker else kill} && {fix}"
+        yield Check("cluster", severity, problem.format(pid=pid), fix)
     elif missing := control.unready(spec, cluster_status):
         yield Check("cluster", ERROR, f"waiting for {', '.join(missing)}", SHOW_STATUS)
         return
@@ -48,7 +56,9 @@ def checks(
     elif not spec.nodes or spec.runtime == "fake":
         yield Check("pod", WARNING, "not tested: no node runs containers")
     else:
-        yield from _from_pod(spec, {"egress": outside} if outside else {}, host_fix)
+        kubectl = pasting.kubectl_for(spec)
+        for each in _from_pod(spec, {"egress": outside} if outside else {}, host_fix):
+            yield each._replace(fix=pasting.with_kubectl(each.fix, kubectl))
 
 
 def _from_pod(

@@ -10,9 +10,9 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref
 from pybernetes.machinery import errors
+from pybernetes.machinery.host_restrictions import USE_FULL
 
 NO_DNS: Final = "pods share the host's network, and have no cluster DNS or `kubernetes` Service"
-USE_FULL: Final = "pybernetes down && pybernetes up --full"
 
 _NETWORK_ERROR: Final = re.compile(
     r"name resolution|not known|no such host|bad address|resolve host|host not found|ENOTFOUND"

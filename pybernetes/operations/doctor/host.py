@@ -71,7 +71,8 @@ def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
     try:
         pods, services = host_network.free_cidrs(privileged=is_privileged)
     except ClusterError as error:
-        return [Check("routes", ERROR, str(error), "pybernetes up --pod-cidr X --service-cidr Y")]
+        fix = "disconnect a VPN, or give `up` two unused /16 ranges: --pod-cidr and --service-cidr"
+        return [Check("routes", ERROR, str(error), fix)]
     return [Check("routes", OK, f"a new cluster gets {pods} and {services}")]
 
 

@@ -3,9 +3,11 @@
 pip lets a later installation break those of an earlier one. This module must work even then.
 """
 
+import shlex
+import sys
 from collections.abc import Iterator
-from importlib import metadata
-from shlex import quote
+from importlib import metadata, util
+from pathlib import Path
 
 from packaging.requirements import Requirement
 
@@ -18,8 +20,15 @@ def checks() -> list[Check]:
         package = metadata.distribution("pybernetes")
     except metadata.PackageNotFoundError:
         cause = "Pybernetes is not installed as a package, so its requirements are unknown"
-        return [Check("packages", WARNING, cause, "pip install .")]
+        return [Check("packages", WARNING, cause, _install(str(Path(__file__).parents[3])))]
     return [*_unmet(package, set())] or [Check("packages", OK, "all have supported versions")]
+
+
+def _install(requirement: str) -> str:
+    """Return a command for this environment, which may not be active; uv's have no pip."""
+    if util.find_spec("pip"):
+        return shlex.join([sys.executable, "-m", "pip", "install", requirement])
+    return shlex.join(["uv", "pip", "install", "--python", sys.executable, requirement])
 
 
 def _unmet(package: metadata.Distribution, seen: set[str]) -> Iterator[Check]:
@@ -34,7 +43,7 @@ def _unmet(package: metadata.Distribution, seen: set[str]) -> Iterator[Check]:
             wanted = f"{needed.name}{needed.specifier}"
             state = f"{found.version} is installed" if found else "it is not installed"
             cause = f"{package.name} {package.version} needs {wanted}, but {state}"
-            yield Check("packages", ERROR, cause, f"pip install {quote(wanted)}")
+            yield Check("packages", ERROR, cause, _install(wanted))
         elif needed.name not in seen:
             seen.add(needed.name)
             yield from _unmet(found, seen)

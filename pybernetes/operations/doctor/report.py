@@ -12,7 +12,7 @@ from pybernetes.diagnosis.core.findings import printable
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
-from . import packages
+from . import packages, pasting
 from .checks import ERROR, OK, Check
 
 
@@ -21,7 +21,9 @@ def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: b
     checks = []
     select = partial(hints.for_cluster, directory=spec.data_dir if spec else None)
     for each in _checks(spec, outside):
-        each = each._replace(message=select(each.message), fix=select(each.fix))
+        each = each._replace(
+            message=select(each.message), fix=pasting.with_program(select(each.fix))
+        )
         checks.append(each)
         if not as_json:
             print(printable(f"{each.status:<9}{each.name:<12}{each.message}"), flush=True)
@@ -68,7 +70,8 @@ def _runtime(spec: ClusterSpec | None) -> Check:
         return Check("runtime", OK, f"{recorded.runtime}: {recorded.reason}")
     now = asyncio.run(detect_runtime())
     if (recorded or requested_runtime == "docker") and now.runtime != "docker":
-        return Check("runtime", ERROR, f"the cluster uses Docker, but {now.reason}", now.fix)
+        fix = "start or repair Docker, or run: pybernetes down && pybernetes up --runtime process"
+        return Check("runtime", ERROR, f"the cluster uses Docker, but {now.reason}", fix)
     return Check("runtime", OK, f"{now.runtime}: {now.reason}")
 
 

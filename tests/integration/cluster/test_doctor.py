@@ -150,6 +150,11 @@ def test_missing_firewall_rule_is_printed_by_up_why_and_doctor_commands(lab):
     with Endpoint.of_machine(outside).serving():
         assert failed(checks(machine.attempt(*doctor))) == {}
 
+    machine.run("ip", "rule", "add", "to", machine.spec.pod_cidr, "prohibit", "priority", "1")
+    [finding] = json.loads(machine.pybernetes("why", "--json"))["findings"]
+    machine.run("sh", "-c", finding["next"].removeprefix("sudo "))
+    assert json.loads(machine.pybernetes("why", "--json"))["findings"] == []
+
 
 @pytest.mark.needs("root", "setpriv", "busybox", "curl", "kubectl")
 def test_rootless_quick_start_pulls_an_image_and_serves_http(as_user):
@@ -186,3 +191,56 @@ def test_full_flag_is_suggested_only_for_failures_it_would_fix(as_user):
     found = checks(as_user("pybernetes doctor --json"))
     assert (found["service"]["status"], found["dns"]["status"]) == ("ok", "warning")
     assert found["dns"]["fix"].endswith("pybernetes up --full")
+
+
+@pytest.mark.needs("root", "setpriv", "busybox", "kubectl")
+def test_advice_for_a_named_cluster_works_when_pasted(as_user):
+    def shell(script):
+        result = as_user.machine.attempt(*as_non_root(), "bash", "-ec", f"cd; {script}")
+        assert result.returncode == 0, result.stderr
+        return result.stdout
+
+    def doctor():
+        report = json.loads(shell("pybernetes doctor --name a --json || true"))
+        return {each["name"]: each for each in report["checks"]}
+
+    def advice():
+        report = json.loads(shell("pybernetes why web --name a --json"))
+        return {each["reason"]: each["next"] for each in report["findings"]}
+
+    data = "~/.pybernetes/clusters/a"
+    web = image(busybox(), Entrypoint=["/bin/busybox", "sleep", "900"])
+    with as_user.machine.network(), ImageRegistry() as registry:
+        registry.add("web:1", web)
+        try:
+            shell("pybernetes up --name a --runtime process --images never")
+            shell(f"kill -STOP $(xargs <{data}/run/lock)")
+            before = doctor()
+            shell(before["cluster"]["fix"])
+            shell("pybernetes status --name a")
+            spec = '{"spec": {"terminationGracePeriodSeconds": 0}}'
+            shell(
+                f"KUBECONFIG={data}/kubeconfig kubectl run web --image={registry.host}/web:1"
+                f" --overrides='{spec}'"
+            )
+            command = until(lambda: advice().get("CreateContainerError")).partition(": ")[2]
+            assert before["dns"]["fix"] == command
+            shell(command)
+            until(advice, {})
+            assert doctor()["dns"]["status"] == "ok"
+        finally:
+            shell("pybernetes down --name a --purge")
+
+
+@pytest.mark.needs("setpriv", "sysctl", "jq")
+def test_the_fix_for_a_namespace_limit_lifts_it(home):
+    script = """
+        sudo() { "$@"; }
+        check() { "$0" doctor --json | jq -r ".checks[] | select(.name == \\"namespaces\\").$1"; }
+        echo 0 >/proc/sys/user/max_mnt_namespaces
+        eval "$(check fix)" >&2
+        check status
+    """
+    result = run(*as_non_root(), "unshare", "-Urn", "sh", "-ec", script, PYBERNETES)
+    assert result.stdout == "ok\n", result.stderr
+    assert "user.max_mnt_namespaces = 65536" in result.stderr

@@ -60,19 +60,24 @@ def test_the_oldest_generator_writes_the_same_code(python: Path) -> None:
 
 
 def test_doctor_names_a_protobuf_that_is_too_old(python: Path, tmp_path: Path) -> None:
-    def doctor(**env: str) -> tuple[int, list[dict[str, str]]]:
+    """It changes the virtualenv, so it is the last test."""
+
+    def doctor() -> tuple[int, list[dict[str, str]]]:
         command = (python, "-m", "pybernetes", "doctor", "--json")
-        env = {**os.environ, "PYBERNETES_DATA_DIR": str(tmp_path / "data"), **env}
+        env = {**os.environ, "PYBERNETES_DATA_DIR": str(tmp_path / "data")}
         result = subprocess.run(command, env=env, stdout=subprocess.PIPE, check=False)
         return result.returncode, json.loads(result.stdout)["checks"]
 
     _, [packages, *_] = doctor()
     assert (packages["name"], packages["status"]) == ("packages", "ok")
 
-    run(*UV, "pip", "install", f"--python={python}", f"--target={tmp_path}", "protobuf==4.25.8")
-    code, checks = doctor(PYTHONPATH=str(tmp_path))
+    run(*UV, "pip", "install", f"--python={python}", "protobuf==4.25.8")
+    code, checks = doctor()
     assert (code, {each["name"] for each in checks}) == (1, {"packages"})
     fixes = {each["message"].split()[0]: each["fix"] for each in checks}
-    assert fixes["pybernetes"] == "pip install 'protobuf!=7.34.*,>=5.29'"
     assert "protobuf" in fixes["grpcio-health-checking"]
     assert all(each["message"].endswith("but 4.25.8 is installed") for each in checks)
+
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # for uv
+    run("sh", "-ec", "\n".join(fixes.values()), env={**os.environ, "PATH": path})
+    assert doctor()[1][0] == packages

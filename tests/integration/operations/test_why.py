@@ -140,6 +140,15 @@ class TestHealthy:
             ("-n shop deployments.apps storefront", "Deployment shop/storefront"),
             ("cm/kube-root-ca.crt", "ConfigMap default/kube-root-ca.crt"),
             ("node/node-1", "Node node-1"),
+            ("kube-root-ca.crt", "ConfigMap default/kube-root-ca.crt"),
+            ("standard", "StorageClass standard"),
+            (
+                "storefront -n shop",
+                ", ".join(
+                    f"{x} shop/storefront"
+                    for x in ("Deployment", "Endpoints", "Ingress", "Service")
+                ),
+            ),
         ],
     )
     def test_objects_are_addressed_as_in_kubectl(self, cluster, arguments, subject):
@@ -156,7 +165,9 @@ class TestHealthy:
         [
             ("gadget/a", 'the server doesn\'t have a resource type "gadget"'),
             ("deploy/a", 'deployments.apps "a" not found in namespace default'),
-            ("a -n shop", 'pods "a" not found in namespace shop'),
+            ("a -n shop", '"a" not found in namespace shop or at cluster scope'),
+            ("/a", "expected KIND/NAME"),
+            ("po/a -n shop", 'pods "a" not found in namespace shop'),
             ("-n absent", 'namespaces "absent" not found'),
             ("-n a/b", 'may not contain "/"'),
             ("deploy/a b", "expected KIND/NAME"),
@@ -221,6 +232,17 @@ class TestBroken:
         assert finding["reason"] == reason
         assert finding["next"]
         assert fact in why(*arguments)
+
+    @pytest.mark.parametrize("name", ["selector", "hpa"])
+    def test_a_bare_name_finds_the_faulty_one_of_several_kinds(self, broken, name):
+        kind, name, *_ = FAULTS[name]
+        assert report(name, "-n", "shop") == report(kind, name, "-n", "shop")
+
+    def test_a_bare_name_needs_only_get_on_one_kind(self, broken):
+        broken.kubectl("create", "clusterrole", "getter", "--verb=get", "--resource=deployments")
+        flag = user(broken, "getter", "rolebinding", "getter")
+        assert "StuckFinalizer" in why(flag, "legacy-cart")
+        assert error(flag, "absent").endswith(" kinds (forbidden)\n")
 
     def test_a_crash_loop_finding_includes_the_log(self, broken):
         (finding,) = findings_about(report(), "crash-loop")
@@ -379,6 +401,7 @@ class TestEdge:
         gateway = new("Gateway", "edge", gatewayClassName="pybernetes", listeners=listeners)
         kubectl_edge("create", "-f", "-", stdin=json.dumps(gateway))
         until(lambda: reasons("httproute/api"), ["BackendNotFound"])
+        assert reasons("api") == ["BackendNotFound"]
         until(lambda: "BackendNotFound" in why())
 
     def test_a_policy_that_blocks_dns_is_named(self, kubectl_edge):

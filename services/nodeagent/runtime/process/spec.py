@@ -4,7 +4,7 @@ import os
 from dataclasses import asdict
 from typing import Any, Final
 
-from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
 
 from ...config import Config
 from ...core.images.configuration import STANDARD_PATH
@@ -34,7 +34,7 @@ def spec_of(
         raise StartError(
             "CreateContainerError",
             "this node runs containers on the host's file system, so no image provides a command:"
-            f" set `command` of container {config.name}, or start the node with --images=auto",
+            f" set `command` of container {config.name}, or use images: {USE_FULL}",
         )
     has_network = not node.node_ip.startswith("127.")
     own_root = image is not None or bool(sandbox["netns"])  # for the cluster's resolv.conf

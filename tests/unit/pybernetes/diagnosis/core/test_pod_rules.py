@@ -101,10 +101,11 @@ def test_a_rate_limit_is_named_and_a_login_is_advised(message):
     assert "pybernetes up --docker-login" in finding.next
 
 
-def test_a_restriction_of_the_host_is_reported_with_its_fix():
+@pytest.mark.parametrize("reported", [APPARMOR, APPARMOR._replace(fix="sudo reboot")])
+def test_a_restriction_of_the_host_is_reported_with_this_releases_fix(reported):
     scene = Scene()
     scene.pod(
-        "web", {"state": waiting("CreateContainerError", format_waiting("volumes", APPARMOR))}
+        "web", {"state": waiting("CreateContainerError", format_waiting("volumes", reported))}
     )
     [finding] = scene.everything()
     assert finding.summary == f'Container "main" cannot start on its node: {APPARMOR.cause}.'
@@ -114,7 +115,7 @@ def test_a_restriction_of_the_host_is_reported_with_its_fix():
 @pytest.mark.parametrize(
     "message",
     [
-        format_waiting("volumes", Restriction(APPARMOR.cause, "sudo reboot")),
+        format_waiting("volumes", Restriction("it is broken", "sudo reboot")),
         f'exec: "{format_waiting("volumes", APPARMOR)}',
     ],
 )

@@ -1,0 +1,57 @@
+"""Adapts advised commands to the user's shell: its PATH, its kubectl context, and sudo."""
+
+import os
+import re
+import shlex
+import shutil
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.host_restrictions import FULL_PATH
+
+_PYBERNETES: Final = re.compile(r"(^|`|[:;&] |--scope )pybernetes(?= [a-z])")
+_COMMAND: Final = re.compile(r"(?:^|(?<=: ))(?:kubectl|sh -exc|echo) .*")
+_KUBECTL: Final = re.compile(
+    r"""(?<=^sh -exc )'(?P<script>[^']*)'$|'[^']*'|"[^"]*"|(?:^|(?<=[&;|] ))kubectl"""
+)
+"""A script, quoted text to skip, or the word kubectl at the start of a command."""
+
+
+def with_program(advice: str) -> str:
+    """Return advice that runs `pybernetes` as the user has: with sudo, or by its path."""
+    path = Path(sys.executable).with_name("pybernetes")
+    if not path.exists() or (shutil.which("pybernetes") and not is_sudo()):
+        return advice
+    advice = _PYBERNETES.sub(
+        lambda match: match[1] + shlex.join(["sudo"] * is_sudo() + [str(path)]), advice
+    )
+    return advice.replace(FULL_PATH, shlex.quote(str(path)))
+
+
+def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:
+    """Return advice whose kubectl commands start with these words."""
+
+    def extend(match: re.Match[str]) -> str:
+        if match["script"]:
+            return shlex.quote(_KUBECTL.sub(extend, match["script"]))
+        return shlex.join(kubectl) if match[0] == "kubectl" else match[0]
+
+    return _COMMAND.sub(lambda match: _KUBECTL.sub(extend, match[0]), advice)
+
+
+def kubectl_for(spec: ClusterSpec) -> list[str]:
+    """Return the words that run kubectl on a local cluster, whatever its current context."""
+    from pybernetes.cluster import current  # `doctor` must start even if the client cannot
+
+    selected = None if is_sudo() else current.of_kubeconfig()
+    if selected and selected.data_dir == spec.data_dir:
+        return ["kubectl"]
+    return ["sudo"] * is_sudo() + ["kubectl", "--kubeconfig", str(spec.kubeconfig)]
+
+
+def is_sudo() -> bool:
+    """Return whether this is root, but the user's shell may not be."""
+    return os.geteuid() == 0 and "SUDO_USER" in os.environ
