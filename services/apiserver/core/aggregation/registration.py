@@ -54,12 +54,12 @@ VERSION_PRIORITY: Final = 100
 _UNREGISTERED: Final = frozenset({"apiregistration.k8s.io", "metrics.k8s.io"})
 """Not auto-registered: the APIService group itself, and metrics, which add-ons register."""
 _STABILITY = {None: 2, "beta": 1, "alpha": 0}
-_VERSION = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
+_VERSION_NAME = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
 
 
 def version_key(version: str) -> tuple[int, int, int, str]:
     """Return a key that sorts versions: v1beta1 < v1 < v2; unknown forms come first."""
-    match = _VERSION.fullmatch(version)
+    match = _VERSION_NAME.fullmatch(version)
     if match is None:
         return (-1, 0, 0, version)
     major, stability, minor = match.groups()
