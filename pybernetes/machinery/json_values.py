@@ -1,4 +1,4 @@
-"""Equality of JSON values. Python's `==` takes `true` for `1` and `false` for `0`."""
+"""Equality of JSON values, and their nulls. Python's `==` takes `true` for `1` and `false` for `0`."""
 
 from typing import Any, Final
 
@@ -26,3 +26,10 @@ def equal(one: Any, other: Any) -> bool:
 
 def _without_numbers(text: bytes) -> bytes:
     return text.translate(None, _NUMBER_CHARACTERS)
+
+
+def without_nulls(tree: Any) -> Any:
+    """Return a tree as Go decodes it into a struct, where null is the default."""
+    if isinstance(tree, dict):
+        return {key: without_nulls(value) for key, value in tree.items() if value is not None}
+    return [*map(without_nulls, tree)] if isinstance(tree, list) else tree

@@ -13,6 +13,7 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch
 
 from typing import Any, Final
 
+from pybernetes.machinery.json_values import without_nulls
 from pybernetes.machinery.resource import Json
 
 from . import golang
@@ -55,7 +56,7 @@ def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
         if value is None:
             merged.pop(key, None)
         elif old.__class__ is not value.__class__ or value.__class__ not in (dict, list):
-            _put(merged, key, _without_nulls(value))
+            _put(merged, key, without_nulls(value))
         else:
             merged[key] = _merge_member(_field(type_, key), old, value)
     return merged
@@ -209,14 +210,6 @@ def _put(merged: Json, name: str, value: Any) -> None:
         merged.pop(name, None)
     else:
         merged[name] = value
-
-
-def _without_nulls(value: Any) -> Any:
-    if value.__class__ is dict:
-        return {key: _without_nulls(item) for key, item in value.items() if item is not None}
-    if value.__class__ is list:
-        return [_without_nulls(item) for item in value]
-    return value
 
 
 def _without_directives(value: Any) -> Any:

@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from pybernetes.cluster.spec import LOOPBACK, ClusterError
 from pybernetes.component import yaml_text
 from pybernetes.machinery import names
+from pybernetes.machinery.json_values import without_nulls
 from pybernetes.rules.host_ports import ANY_IP
 
 from . import kubeadm
@@ -114,7 +115,7 @@ DEFAULT = Cluster(kind="Cluster", api_version="kind.x-k8s.io/v1alpha4", nodes=(N
 
 def parse(text: bytes) -> Cluster:
     """Parse a config file. Raises ValueError with the field path."""
-    cluster = msgspec.convert(_without_nulls(yaml_text.parse(text)), Cluster)
+    cluster = msgspec.convert(without_nulls(yaml_text.parse(text)), Cluster)
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or DEFAULT.nodes)
     if all(node.role != CONTROL_PLANE for node in cluster.nodes):
         raise ValueError("must have at least one control-plane node")
@@ -128,12 +129,6 @@ def parse(text: bytes) -> Cluster:
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
     return cluster
-
-
-def _without_nulls(tree: Any) -> Any:
-    if isinstance(tree, dict):
-        return {key: _without_nulls(value) for key, value in tree.items() if value is not None}
-    return [_without_nulls(each) for each in tree] if isinstance(tree, list) else tree
 
 
 def node_names(name: str, cluster: Cluster) -> list[str]:

@@ -134,13 +134,6 @@ class TestSuite(Struct, frozen=True, rename="camel"):
     ignore_files: tuple[str, ...] = ("README*",)
 
 
-def without_nulls(tree: Any) -> Any:
-    """Return a tree as Go decodes it into a struct, where null is the default."""
-    if isinstance(tree, dict):
-        return {key: without_nulls(value) for key, value in tree.items() if value is not None}
-    return [*map(without_nulls, tree)] if isinstance(tree, list) else tree
-
-
 def unused_fields(tree: Any, used: Any, path: str = "") -> Iterator[str]:
     """Yield the paths of the fields that only the first tree has."""
     if isinstance(tree, list):

@@ -15,6 +15,7 @@ from pybernetes.api.meta_v1 import LabelSelector
 from pybernetes.cel.environment import Program
 from pybernetes.machinery import labels
 from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.json_values import without_nulls
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -97,7 +98,7 @@ class Case:
             self._problems.append(f"{source}: {str(error).removeprefix(f'{source}: ')}")
 
     def _parse(self, path: Path, tree: Json, kind: type[T]) -> T:
-        tree = kuttl.without_nulls(tree | dict.fromkeys(("apiVersion", "kind", "metadata")))
+        tree = without_nulls(tree | dict.fromkeys(("apiVersion", "kind", "metadata")))
         parsed = msgspec.convert(tree, kind)
         if unused := ", ".join(kuttl.unused_fields(tree, msgspec.to_builtins(parsed))):
             self.notes.append(f"{path}: not used: {unused}")
@@ -208,7 +209,7 @@ class Case:
 
 
 def _document(path: Path, tree: Json, role: str, *, is_alone: bool) -> Document:
-    if not isinstance(metadata := kuttl.without_nulls(tree.get("metadata") or {}), dict):
+    if not isinstance(metadata := without_nulls(tree.get("metadata") or {}), dict):
         raise ValueError("metadata: must be a map")
     if role == "apply" and not (metadata.get("name") or metadata.get("generateName")):
         raise ValueError("metadata.name: Required value")
@@ -250,7 +251,7 @@ def cases_in(directory: Path) -> list[Path]:
     roots = {directory}
     if (path := directory / SUITE).is_file():
         try:
-            suite = msgspec.convert(kuttl.without_nulls(_suite_in(path)), TestSuite)
+            suite = msgspec.convert(without_nulls(_suite_in(path)), TestSuite)
         except msgspec.ValidationError as error:
             raise ValueError(f"{path}: {error}") from None
         roots.update(_of_suite(path, each) for each in suite.test_dirs)
