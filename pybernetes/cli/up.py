@@ -130,7 +130,7 @@ def _add_node_flags(add: Add) -> None:
     add("--max-nodes", metavar="N", type=int, help=help)
     help = "how long an added node must be unneeded before it is removed (default 10m)"
     add("--scale-down-delay", metavar="DURATION", help=help)
-    help = "a node is needed while pods request this share of its CPU or memory (default 0.5)"
+    help = "keep a node while pods request this share of its CPU, memory or devices (default 0.5)"
     add("--scale-down-threshold", metavar="SHARE", type=float, help=help)
     help = "number of simulated nodes, which run no containers"
     add("--simulated-nodes", metavar="N", type=int, help=help)

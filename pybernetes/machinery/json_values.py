@@ -1,4 +1,4 @@
-"""Equality of JSON values, and their nulls. Python's `==` takes `true` for `1` and `false` for `0`."""
+"""JSON values: nulls and equality. Python's `==` takes `true` for `1` and `false` for `0`."""
 
 from typing import Any, Final
 
