@@ -13,6 +13,7 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
+from itertools import islice
 
 from pybernetes.api.core_v1 import Event
 from pybernetes.component.clock import Clock
@@ -22,6 +23,7 @@ from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.transport.tasks import TaskGroup
 
 from .event_limits import EventAggregator, SpamFilter
 from .kinds import Kind
@@ -100,6 +102,7 @@ class EventRecorder:
         host: str = "",
         rng: random.Random | None = None,
         pending_max: int = PENDING_MAX,
+        batch_max: int = 1,
     ) -> None:
         self.dropped = 0
         """Events lost because the queue was full or the server rejected them."""
@@ -107,6 +110,7 @@ class EventRecorder:
         self._component = component
         self._host = host
         self._pending_max = pending_max
+        self._batch_max = batch_max
         self._clock = clock
         self._ids = ids
         self._rng = rng or random.Random()
@@ -184,10 +188,18 @@ class EventRecorder:
                 self._idle.set()
                 self._progress.moved()
                 await self._recorded.wait()
-            subject, occurrences = self._pending.popitem(last=False)
-            self._sending = (subject,)
-            await self._send(subject, occurrences)
+            self._sending = self._next_batch()
+            async with TaskGroup() as tasks:
+                for subject in self._sending:
+                    tasks.create_task(self._send(subject, self._pending.pop(subject)))
             self._sending = ()
+
+    def _next_batch(self) -> tuple[_Subject, ...]:
+        """Return the events to send together: one for each object, to keep its events in order."""
+        by_object: dict[str, _Subject] = {}
+        for subject in islice(self._pending, self._batch_max):
+            by_object.setdefault(subject.uid, subject)
+        return tuple(by_object.values())
 
     async def flushed(self) -> None:
         """Wait until every recorded event has been sent or dropped."""
@@ -221,6 +233,7 @@ class EventRecorder:
     async def _write(self, subject: _Subject, occurrences: _Occurrences) -> None:
         sent = self._sent.get(subject)
         if sent is not None:
+            self._sent.move_to_end(subject)  # first, or the rest of the batch might evict it
             patch = {
                 "count": sent.count + occurrences.count,
                 "lastTimestamp": timestamps.format(occurrences.last),
@@ -233,7 +246,6 @@ class EventRecorder:
             else:
                 sent.count += occurrences.count
                 sent.last = occurrences.last
-                self._sent.move_to_end(subject)
                 return
         occurrences.name = occurrences.name or f"{subject.name}.{self._ids.suffix(16)}"
         # created by an earlier attempt whose response was lost

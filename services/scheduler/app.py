@@ -38,7 +38,9 @@ COMPONENT = "default-scheduler"
 """The source component of Events; tools filter on this name."""
 
 EVENTS_PENDING_MAX = 10_000
-"""Events are written one at a time, so they fall behind while a backlog of pods is bound."""
+"""Events can fall behind while a backlog of pods is bound."""
+EVENTS_BATCH_MAX = 32
+"""Events that are sent together, and so share network and disk writes."""
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
@@ -52,7 +54,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     progress = Progress()
     client = ObjectsClient(channel, field_manager="kube-scheduler", rng=rng, progress=progress)
     recorder = EventRecorder(
-        client, component=COMPONENT, clock=clock, ids=ids, rng=rng, pending_max=EVENTS_PENDING_MAX
+        client,
+        component=COMPONENT,
+        clock=clock,
+        ids=ids,
+        rng=rng,
+        pending_max=EVENTS_PENDING_MAX,
+        batch_max=EVENTS_BATCH_MAX,
     )
     informers = Informers(client, tasks, managed_fields=False, release=config.release, rng=rng)
     reporter = Reporter(client, recorder, clock)

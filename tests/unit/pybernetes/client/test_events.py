@@ -136,3 +136,17 @@ async def test_events_of_past_objects_are_forgotten(
         clock.advance(120)
     assert set(names) == {f"job-{minute}" for minute in range(48, 60, 2)}
     assert [each.count for each in fake.list(Event, "default") if each.type == "Warning"] == [30]
+
+
+async def test_a_batch_has_one_event_of_each_object(
+    client: ObjectsClient, fake: FakeObjects
+) -> None:
+    recorder = EventRecorder(
+        client, component="test", clock=FakeClock(), ids=SequentialIds(), batch_max=8
+    )
+    other = Pod(metadata=ObjectMeta(name="db", namespace="default", uid="u2"))
+    for pod, reason in ((POD, "First"), (POD, "Second"), (other, "Other")):
+        recorder.event(pod, "Normal", reason, "text")
+    await flush(recorder)
+    written = sorted(fake.list(Event), key=lambda each: int(each.metadata.resource_version))
+    assert [each.reason for each in written][2:] == ["Second"]
