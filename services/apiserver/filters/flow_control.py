@@ -11,7 +11,6 @@ from typing import Final
 from pybernetes.component.metrics import Histogram
 from pybernetes.machinery.errors import THROTTLED, TooManyRequests
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import BoundedCache, size_of
 
 from ..auth.authn import User
@@ -46,15 +45,6 @@ class Flow:
         self.waits = Histogram(WAITS_S)
 
 
-@dataclass(frozen=True, slots=True)
-class _CachedFlow:
-    """A cached flow, keyed by identity: the same user and access objects recur."""
-
-    user: User
-    access: Access
-    flow: Flow
-
-
 class FlowControl:
     """Tracks all flows and the seats in use."""
 
@@ -68,7 +58,7 @@ class FlowControl:
         self.flows: dict[str, Flow] = {}
         self.levels: dict[str, Level[Waiting]] = {}
         self._schemas: list[Schema] = []
-        self._cache: BoundedCache[tuple[int, int], _CachedFlow] = BoundedCache()
+        self._cache: BoundedCache[tuple[object, ...], Flow] = BoundedCache()
         self.use(SCHEMAS, LEVELS)
 
     def use(self, schemas: Iterable[Json], levels: Iterable[Json]) -> None:
@@ -87,14 +77,14 @@ class FlowControl:
 
     def flow_of(self, user: User, access: Access) -> Flow:
         """Return the flow of a request."""
-        key = id(user), id(access)
-        cached = self._cache.get(key)
-        if cached is not None and cached.user is user and cached.access is access:
-            return cached.flow
+        # All that a FlowSchema can match, which excludes the object's name.
+        target = access.group, access.resource, access.subresource, access.namespace, access.path
+        key = user.name, user.groups, access.verb, target
+        if (cached := self._cache.get(key)) is not None:
+            return cached
         flow_schema = next((each for each in self._schemas if each.covers(user, access)), None)
         flow = self.flows[flow_schema.name if flow_schema is not None else "catch-all"]
-        self._cache.put(key, _CachedFlow(user, access, flow), size_of(key, user, access))
-        return flow
+        return self._cache.put(key, flow, size_of(key))
 
     def width(self, access: Access) -> int:
         """Return how many seats a request takes; large lists take more."""

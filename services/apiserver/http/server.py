@@ -202,7 +202,8 @@ async def _send_response(
     request: http.Request, reply: Reply, response: Response, extra_headers: Headers
 ) -> None:
     body = response.body
-    headers = (*extra_headers, *response.headers, ("Content-Type", response.content_type))
+    # Not a tuple, which would be cached: each response has its own Audit-Id.
+    headers = [*extra_headers, *response.headers, ("Content-Type", response.content_type)]
     size = len(body) if isinstance(body, bytes) else body.size
     if size >= GZIP_BYTES_MIN and _wants_gzip(request, response):
         headers += (("Content-Encoding", "gzip"), ("Vary", "Accept-Encoding"))

@@ -22,7 +22,6 @@ from ..http.paths import parse, verb_of
 
 TARGET_BYTES_MAX = HttpLimits().target_bytes_max
 _cached_access = memoized(access_to)
-"""API Priority and Fairness recognises a repeated request by the identity of its attributes."""
 
 
 def access_of(ref: pb.ResourceRef, verb: str) -> Access:

@@ -1,6 +1,7 @@
 """API Priority and Fairness: a flooding user does not starve others."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
@@ -105,3 +106,12 @@ async def test_without_apf_reads_and_writes_have_separate_limits() -> None:
 @pytest.mark.parametrize(("verb", "width"), [("get", 1), ("list", 10)])
 async def test_large_list_request_takes_more_seats(verb: str, width: int) -> None:
     assert FakeServer(10).control.width(Access(verb=verb, resource="pods")) == width
+
+
+@pytest.mark.parametrize("field", ["verb", "group", "resource", "subresource", "namespace", "path"])
+def test_a_cached_flow_is_not_used_for_a_different_request(field: str) -> None:
+    control, user = FakeServer(100).control, User("system:kube-scheduler", (AUTHENTICATED,))
+    other = replace(LEASE, **{field: "" if getattr(LEASE, field) else "other"})
+    requests = [(user, LEASE), (user, other), (BOB, LEASE), (replace(NODE, name=BOB.name), LEASE)]
+    levels = [control.flow_of(*each).schema.level for each in requests]
+    assert levels == ["leader-election", "workload-high", "global-default", "node-high"]
