@@ -53,6 +53,7 @@ _LABEL_VALUE_RULE = (
     "a valid label must be an empty string or consist of alphanumeric characters, "
     f"'-', '_' or '.', and {_ENDS}"
 )
+_USUAL_CONFIG_KEY = "[a-zA-Z0-9][-._a-zA-Z0-9]{0,62}"
 _CONFIG_KEY_RULE = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'"
 _WILDCARD_RULE = (
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which "
@@ -142,6 +143,8 @@ def label_value(value: str) -> Messages:
 
 def config_key(value: str) -> Messages:
     """Check a key of a ConfigMap's or a Secret's data, which becomes a file's name."""
+    if _compiled(_USUAL_CONFIG_KEY).fullmatch(value):
+        return ()
     messages = _check(
         value,
         DNS1123_SUBDOMAIN_LENGTH_MAX,

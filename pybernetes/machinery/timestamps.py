@@ -33,7 +33,7 @@ _ZONE: Final = ("Z07:00", re.compile("Z|[+-][0-9]{2}:[0-9]{2}"))
 
 def format(timestamp: datetime) -> str:
     """Format as a meta/v1 Time, `2006-01-02T15:04:05Z`, truncating the fraction."""
-    return timestamp.astimezone(UTC).isoformat(timespec="seconds")[:-6] + "Z"
+    return timestamp.astimezone(UTC).isoformat()[:19] + "Z"
 
 
 def format_micro(timestamp: datetime) -> str:

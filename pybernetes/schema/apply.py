@@ -74,7 +74,7 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
     names = {**before, **after}
     for name in sorted_steps(names) if items else sorted(names):
         old_value, new_value = before.get(name, _MISSING), after.get(name, _MISSING)
-        if old_value is new_value or equal(old_value, new_value):
+        if old_value is new_value or (old_value is not _MISSING and equal(old_value, new_value)):
             continue
         step, below = (name, items) if items else children.get(name) or shape.child(name)
         if old_value is _MISSING:

@@ -207,7 +207,7 @@ class Operations:
                 resource_type.resource, target.namespace, decoded.tree, user
             )
             return Written(orjson.dumps(review), is_new=True, warnings=decoded.warnings)
-        options = replace(options, user=user)
+        options = options.by(user)
         return await self._create(resource_type, target.namespace, request_body, options)
 
     async def _create(
@@ -250,7 +250,7 @@ class Operations:
     ) -> Written:
         """Replace an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "update")
-        options = replace(options, user=target.user)
+        options = options.by(target.user)
         if target.subresource == "scale":
             new_scale = self._decode_subresource(target, body, media_type, options).tree
             return await self._scale(target, lambda current: new_scale, options)
@@ -273,7 +273,7 @@ class Operations:
     async def patch(self, target: Target, request: PatchRequest, options: Options) -> Written:
         """Patch an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "patch")
-        options = replace(options, user=target.user)
+        options = options.by(target.user)
         if request.type is PatchType.APPLY:
             return await self._apply(target, request, options)
         if options.force:

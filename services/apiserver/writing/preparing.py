@@ -52,6 +52,9 @@ class Options:
     force: bool = False
     """Whether an apply takes ownership of conflicting fields."""
 
+    def by(self, user: Requester | None) -> "Options":
+        return Options(self.dry_run, self.validation, user, self.manager, self.force)
+
     @property
     def for_admission(self) -> Json:
         """The options object that admission plugins see; it is shared and must not be modified."""
