@@ -120,7 +120,8 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
     root = Ref.to((Secret if is_secret else ConfigMap).resource, pod.metadata.namespace, name)
     if key:
         reason, summary = f"{root.kind}KeyNotFound", f'{root.title} has no key "{key}".'
-        step = f"Add the key, or correct the reference to it: {kubectl('edit', root)}"
+        step = f"Correct the reference or, unless the {root.kind} is immutable, add the key: "
+        step += kubectl("edit", root)
     else:
         reason, summary = f"{root.kind}NotFound", f"{root.title} does not exist."
         create_args = ["secret", "generic"] if is_secret else ["configmap"]

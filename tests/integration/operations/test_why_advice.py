@@ -96,6 +96,7 @@ class Case(NamedTuple):
 
 
 CANNOT_RUN = "RunContainerError"
+FAILING = {"exec": {"command": ["false"]}, "timeoutSeconds": 60}
 TRUE = {"command": ["true"]}
 SIDECAR = {"name": "side", "image": "none", "command": ["sleep"], "args": ["infinity"]}
 CASES = {
@@ -153,7 +154,12 @@ CASES = {
     "paused": Case("Waiting", [workload("Deployment", paused=True)]),
     "probe": Case(
         "ReadinessProbeFailed",
-        [pod({"readinessProbe": {"exec": {"command": ["false"]}, "timeoutSeconds": 60}})],
+        [pod({"readinessProbe": FAILING})],
+        's/"false"/"true"/',
+    ),
+    "liveness": Case(
+        "LivenessProbeFailed",
+        [deployment({"livenessProbe": FAILING | {"periodSeconds": 1, "failureThreshold": 1}})],
         's/"false"/"true"/',
     ),
     "secret": Case("SecretNotFound", [pod(variable(secretKeyRef=KEY))]),
@@ -180,6 +186,12 @@ CASES = {
         [new("v1", "ResourceQuota", hard={"pods": "0"}), workload("Deployment", replicas=0)],
         's/pods: "0"/pods: "1"/',
         "$k scale deploy/web --replicas=1",
+    ),
+    "quota-requests": Case(
+        "QuotaRequiresResources",
+        [new("v1", "ResourceQuota", hard={"cpu": "1"}), workload("Deployment", replicas=0)],
+        "s/resources: {}$/resources: {requests: {cpu: 1m}}/",
+        "$k wait quota/web --for=jsonpath={.status.hard.cpu}; $k scale deploy/web --replicas=1",
     ),
     "claim-template": Case(
         "LimitRangeDenied",
