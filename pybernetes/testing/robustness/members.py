@@ -23,7 +23,7 @@ DISK_MIB = {"ours": 96, "etcd": 320}
 FAKETIME = Path(f"/usr/lib/{os.uname().machine}-linux-gnu/faketime/libfaketimeMT.so.1")
 OURS = """
 import sys
-from pybernetes.services.store import limits
+from pybernetes.services.store.storage import limits
 if sys.argv[1] == "small":
     limits.LOG_LIMITS = limits.LogLimits(
         segment_bytes=64 << 10, reserve_bytes=16 << 10, snapshot_entries=150,

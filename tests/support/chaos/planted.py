@@ -52,7 +52,7 @@ def drop_events(take: Function, self: Any) -> Any:
     return [each for each in events if not hasattr(each, "entry") or each.entry.revision % 3]
 
 
-@bug("I3", "services.store.store:Store.leader_id")
+@bug("I3", "services.store.keyspace.store:Store.leader_id")
 def everybody_leads(leader_id: Function, self: Any) -> Any:
     """Each member reports itself as the leader."""
     return leader_id(self) and self.header().member_id

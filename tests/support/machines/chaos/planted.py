@@ -28,7 +28,7 @@ async def acknowledge_without_storing(
     return await create(self, served, namespace, tree, options, **keywords)
 
 
-@bug(LINEARIZABILITY, "services.store.store:Store.range")
+@bug(LINEARIZABILITY, "services.store.keyspace.store:Store.range")
 async def read_without_quorum(read: Function, self: Any, request: Any, **_: Any) -> Any:
     """A store member serves reads from its local data, even if it is partitioned."""
     return await read(self, request, is_serializable=True)
