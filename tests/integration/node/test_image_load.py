@@ -137,7 +137,7 @@ def test_load_with_images_disabled_explains_how_to_enable_them(
     spec = ClusterSpec(tmp_path / "cluster", runtime="process", images="never")
     save(spec)
     assert command("load", spec, docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app")) == 1
-    assert "up --images=auto" in capsys.readouterr().err
+    assert f"up --data-dir {spec.data_dir} --images=auto" in capsys.readouterr().err
 
 
 @pytest.mark.docker
