@@ -128,7 +128,9 @@ class Engine:
 
     def close(self, sock: socket.socket) -> None:
         """Accept pending connections, then stop listening; established ones stay open."""
-        self._accept(self._listeners[sock.fileno()])
+        if (listener := self._listeners.get(sock.fileno())) is None:
+            return  # a drain has closed it, and the routing table still changes
+        self._accept(listener)
         self._close_listener(sock)
         self._close_sockets()
 

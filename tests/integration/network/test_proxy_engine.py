@@ -437,3 +437,12 @@ async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) 
     listeners.apply({occupied: Route("shop/web", "http", occupied, ())})
     assert not await reachable(occupied)
     listeners.stop()
+
+
+async def test_a_listener_can_be_removed_after_a_drain(proxy: Proxy) -> None:
+    sock = socket.create_server(("127.0.0.1", 0))
+    sock.setblocking(False)
+    proxy.engine.open_transparent(sock, lambda _: pytest.fail("no client connects"))
+    await proxy.engine.drain()
+    proxy.engine.close(sock)
+    assert sock.fileno() == -1
