@@ -6,7 +6,7 @@ import pickle
 import signal
 import socket
 import sys
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from functools import partial
 
 from pybernetes.component import code_version, crashes
@@ -38,12 +38,7 @@ def main() -> int:
         address: sockets.Inbox(descriptor, address, setup.closed)
         for address, descriptor in setup.inboxes.items()
     }
-
-    def notify(state: str) -> None:
-        with suppress(BlockingIOError):  # the first worker is paused
-            control.send(state.encode())
-
-    activation.activate(activation.Activation(inboxes, notify))
+    activation.activate(activation.Activation(inboxes, partial(sockets.notify, control)))
     program = f"pybernetes-apiserver-worker-{setup.number}"
     return run_with(program, setup.config, partial(_start, setup.number, control))
 

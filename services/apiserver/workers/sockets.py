@@ -68,6 +68,12 @@ class Inbox(socket.socket):
         return host, int(port)
 
 
+def notify(control: socket.socket, state: str) -> None:
+    """Send a state to the first worker, unless it is paused or has exited, which ends `listen`."""
+    with suppress(BlockingIOError, ConnectionError):
+        control.send(state.encode())
+
+
 async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER_S) -> bytes:
     """Return the answer of the worker at the other end; empty if it has died or hangs."""
     loop, chunks = asyncio.get_running_loop(), []

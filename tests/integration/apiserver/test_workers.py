@@ -21,6 +21,7 @@ from pybernetes.client import ObjectsClient
 from pybernetes.cluster.pki import issuer
 from pybernetes.component.rpc.channel import dial
 from pybernetes.linux.pids import start_time
+from pybernetes.services.apiserver.workers import sockets
 from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess
 from tests.support.custom_resources import define
 from tests.support.local_cluster import LocalCluster, run
@@ -210,6 +211,18 @@ def test_a_worker_refuses_a_version_that_was_installed_while_it_started():
     command = own_process.command("pybernetes.services.apiserver.workers")
     result = subprocess.run([*command, "2", "older"], input="", capture_output=True, text=True)
     assert (result.returncode, "another version" in result.stderr) == (1, True)
+
+
+async def test_a_worker_may_report_its_state_after_the_first_one_has_exited():
+    first, second = sockets.pair()
+    states = []
+    with second:
+        with first:
+            sockets.notify(second, "serving")
+            assert first.recv(100) == b"serving"
+        sockets.notify(second, "draining")
+        await sockets.listen(second, None, states.append)
+    assert states == []
 
 
 def test_workers_end_with_the_first_one_even_if_frozen(server):
