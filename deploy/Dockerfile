@@ -11,6 +11,7 @@ RUN command -v modprobe || { \
 
 # The dependencies come first, so that their layer stays cached when only the code changes.
 # host-ca.pem is optional: `pybernetes up --in-docker` passes $SSL_CERT_FILE under that name.
+# packaging is not pinned: a distribution's pip comes with a copy that it cannot uninstall.
 COPY pyproject.toml constraints.txt host-ca.pe[m] /src/
 RUN cd /src && if [ -e host-ca.pem ]; then \
         export PIP_CERT=/src/pip-ca.pem; \
@@ -19,6 +20,7 @@ RUN cd /src && if [ -e host-ca.pem ]; then \
     && python3 -c 'import tomllib; \
         print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["dependencies"], sep="\n")' \
         >requirements.txt \
+    && sed -i /^packaging==/d constraints.txt \
     && python3 -m pip install --no-cache-dir --constraint=constraints.txt -r requirements.txt
 
 # `pybernetes up --in-docker` passes a wheel of the installed package.
