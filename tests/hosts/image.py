@@ -29,7 +29,10 @@ OFF_AT_BOOT = (
     *("podman-restart", "podman-auto-update", "podman-auto-update.timer", "apt-daily.timer"),
 )
 VENV = "opt/checkout/.venv"
-CHECKOUT_FILES = ("Makefile", "README.md", "pyproject.toml", "constraints.txt", "tools", "examples")
+CHECKOUT_FILES = (
+    *("Makefile", "README.md", "pyproject.toml", "constraints.txt"),
+    *("tools", "examples", "kind-action"),
+)
 PIP_CONF = "[global]\nno-index = true\nfind-links = /wheels\nbreak-system-packages = true\n"
 
 AGENT = r"""
