@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from ipaddress import IPv4Network
 from typing import Final, Protocol
 
 from pybernetes.api.coordination_v1 import Lease
@@ -21,7 +22,7 @@ from pybernetes.component import config as configuration
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.logs import get_logger
 from pybernetes.contracts.node_groups import NodeGroup
-from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.linux.rootless_network import RootlessNetwork, moved
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.runtimes import cleanup
@@ -157,7 +158,7 @@ class RealNodes:
             if number <= spec.nodes:
                 marker.unlink(missing_ok=True)
                 marker.with_suffix(REMOVED).unlink(missing_ok=True)
-            elif node and node.spec.pod_cidr == spec.node_cidr(number) and number not in removed:
+            elif node and _has_subnet(spec, node, number) and number not in removed:
                 marker.touch()
 
     async def _clean(self, number: int) -> None:
@@ -186,3 +187,11 @@ class RealNodes:
     def _config(self, number: int) -> Config:
         plan = node_process(self._spec, number)
         return configuration.parse(Config, plan.program, plan.flags, self._agents.environ)
+
+
+def _has_subnet(spec: ClusterSpec, node: Node, number: int) -> bool:
+    """Return whether a Node has the pod CIDR of a number, in any range of a rootless cluster."""
+    cidr = node.spec.pod_cidr
+    if "." in cidr and not spec.privileged:
+        cidr = moved(cidr, IPv4Network(spec.pod_cidr))
+    return cidr == spec.node_cidr(number)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from . import forks, programs
+from . import forks, programs, rootless
 from .plan import Process, node_flags, proxy_flags
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
@@ -35,6 +35,7 @@ def _undo(spec: ClusterSpec, processes: list[Process], close_inherited: Callable
 
         def run(process: Process = process, log: Path = log) -> int:
             close_inherited()
+            rootless.enter(spec, process)
             flags = (*process.flags, "--cleanup=true")
             return programs.run(process.name, process.program, flags, spec.data_dir, log)
 

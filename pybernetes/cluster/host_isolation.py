@@ -1,6 +1,6 @@
 """Checks the host for namespaces, subordinate IDs, cgroups and lingering, as this user.
 
-These checks need no cluster and change nothing.
+These checks change nothing.
 """
 
 import os
@@ -8,12 +8,14 @@ import re
 import shutil
 from typing import Final
 
-from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.machinery.host_restrictions import RESTART, Restriction
 from pybernetes.services.nodeagent.cgroups import delegation
+from pybernetes.services.nodeagent.host import user_namespace
 from pybernetes.services.nodeagent.runtime.process import namespaces
 from pybernetes.services.nodeagent.runtime.process.shim import users
 
-from . import preflight
+from . import preflight, rootless
+from .spec import ClusterSpec
 
 ID_FILES: Final = ("/etc/subuid", "/etc/subgid")
 FIRST_ID, ID_COUNT = 100_000, 65_536
@@ -25,6 +27,30 @@ _LOGIN: Final = re.compile(r"/user\.slice/user-(\d+)\.slice/(session-|user@)")
 def namespace_restriction() -> Restriction | None:
     """Return why this user cannot create the namespaces for images, volumes and pod networks."""
     return namespaces.restriction(network=True)
+
+
+def has_real_ids(spec: ClusterSpec) -> bool:
+    """Return whether the pods of a --full cluster have subordinate IDs, or will when it starts."""
+    return os.geteuid() != 0 and not (namespace_restriction() or user_id_restriction(spec))
+
+
+def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
+    """Return why a rootless cluster's images cannot switch users.
+
+    A pod network keeps the IDs with which it started.
+    """
+    on_host = subordinate_id_restriction()
+    if spec is None or (holder := rootless.running(spec)) is None:
+        return on_host
+    pid, network = holder
+    if user_namespace.last_ids(pid).uid == 0:
+        cause = "this cluster started without subordinate IDs, so images cannot switch users"
+        if on_host is None:
+            return Restriction(cause, RESTART)
+        return Restriction(on_host.cause, f"{on_host.fix} && {RESTART}")
+    if spec.is_rootless_full and not network.has_agents:
+        return Restriction("an older version started the pods, without real user IDs", RESTART)
+    return None
 
 
 def subordinate_id_restriction() -> Restriction | None:

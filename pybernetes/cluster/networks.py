@@ -88,6 +88,22 @@ def _candidates(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
         yield f"{first}.{PODS_FIRST - number}", f"{first}.{SERVICES_FIRST + number}"
 
 
+def private_pod_cidr(spec: ClusterSpec) -> str:
+    """Return the range of a rootless cluster's pods in their own network.
+
+    Many programs do not accept a loopback address as their own. The range hides no network that the
+    host knows, and needs no reservation.
+    """
+    if spec.has_own_pod_cidr or not spec.pod_cidr.endswith(f"/{PREFIX_BITS}"):
+        return spec.pod_cidr
+    in_use, routed = _host_networks()
+    others = (pods for pods, _ in (*_candidates(replace(spec, privileged=True)), *SPARE))
+    starts = (f"10.{spec.pod_cidr.split('.')[1]}", *others)
+    candidates = [ipaddress.IPv4Network(f"{each}.0.0/{PREFIX_BITS}") for each in starts]
+    free = (x for x in candidates if not any(map(x.overlaps, (*in_use, *routed))))
+    return str(next(free, candidates[0]))
+
+
 def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Network]]:
     """Return the addresses that the host depends on, and the networks that it routes."""
     with Netlink() as kernel:

@@ -4,6 +4,7 @@ Like a pod, and unlike a service, it keeps running when the supervisor is replac
 """
 
 import gc
+import json
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -11,10 +12,10 @@ from ipaddress import IPv4Interface
 
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.process_title import set_process_title
-from pybernetes.linux.rootless_network import FAILURE, SOCKET, failure
+from pybernetes.linux.rootless_network import FAILURE, SETTINGS, SOCKET, RootlessNetwork, failure
 
-from . import forks, programs, run_dir
-from .plan import NETWORK
+from . import forks, networks, programs, run_dir
+from .plan import NETWORK, Process
 from .spec import ClusterSpec
 
 READY = b"ready"
@@ -49,6 +50,8 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     """
     if pid := run_dir.pid_of(spec.run, NETWORK):
         return pid
+    settings = {"pods": networks.private_pod_cidr(spec), "has_agents": spec.is_rootless_full}
+    replace_file(spec.run / SETTINGS, json.dumps(settings).encode(), fsync=False)
     read_end, write_end = os.pipe2(os.O_CLOEXEC)
     with open(read_end, "rb") as pipe:
         try:
@@ -86,6 +89,25 @@ def _hold(spec: ClusterSpec, close_inherited: Callable[[], None], supervisor: in
     network_holder.serve(listener, spec.bridge)
 
 
+def running(spec: ClusterSpec) -> tuple[int, RootlessNetwork] | None:
+    """Return the holder's pid and its network; None if there is no holder."""
+    if not (pid := run_dir.pid_of(spec.run, NETWORK)):
+        return None
+    network = RootlessNetwork.find(spec.run, spec.pod_cidr, spec.service_cidr)
+    return None if network is None else (pid, network)
+
+
+def enter(spec: ClusterSpec, process: Process) -> None:
+    """In the fork of a node agent, join the holder's namespaces if its agents run there."""
+    holder = running(spec) if process.name.startswith("node-") and os.geteuid() != 0 else None
+    if holder and holder[1].has_agents:
+        from pybernetes.services.nodeagent.host import user_namespace
+
+        # If the holder has just died, the supervisor replaces this process too.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            user_namespace.join(holder[0])
+
+
 def reap(pid: int) -> None:
     """Reap a holder that has exited, if this supervisor started it."""
     with suppress(ChildProcessError):
@@ -97,6 +119,6 @@ def stop(spec: ClusterSpec) -> None:
     if pid := run_dir.pid_of(spec.run, NETWORK):
         run_dir.end([pid], 0)
         reap(pid)
-    for name in (SOCKET, FAILURE):
+    for name in (SOCKET, FAILURE, SETTINGS):
         run_dir.remove_marker(spec.run / name)
     run_dir.forget(spec.run, NETWORK)

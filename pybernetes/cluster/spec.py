@@ -103,8 +103,10 @@ class ClusterSpec:
     apiserver_workers: int = 0
     """The API server's processes on this machine; 0: chosen by the cluster's size and the CPUs."""
     privileged: bool = True
-    """Whether the cluster was created by root. A rootless cluster's addresses are all in 127/8."""
+    """Whether the cluster was created by root. A rootless cluster's CIDRs are in 127/8."""
     pod_cidr: str = "10.244.0.0/16"
+    has_own_pod_cidr: bool = False
+    """Whether the user chose `pod_cidr`, so that even isolated rootless pods stay in it."""
     service_cidr: str = "10.96.0.0/16"
     cluster_domain: str = "cluster.local"
     name: str = ""
@@ -201,6 +203,11 @@ class ClusterSpec:
     def has_rootless_network(self) -> bool:
         """Whether a rootless cluster requests its own user and network namespaces."""
         return not self.privileged and self.rootless_network == ISOLATED
+
+    @property
+    def is_rootless_full(self) -> bool:
+        """Whether a rootless cluster has the settings of --full, which give pods real user IDs."""
+        return self.has_rootless_network and self.images == "always"
 
     @property
     def certificate_lifetime_s(self) -> int:

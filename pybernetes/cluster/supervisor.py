@@ -290,6 +290,7 @@ class Supervisor:
         activation.activate(handoff)
         log = spec.logs / f"{plan.name}.log"
         flags = store_data.flags(spec, plan)
+        rootless.enter(spec, plan)
         return programs.run(plan.name, plan.program, flags, spec.data_dir, log)
 
     def _close_inherited(self, name: str) -> None:

@@ -219,6 +219,14 @@ class Netlink:
         body += attribute(RTA_DST, network.network_address.packed) + _route_mtu(mtu_bytes)
         self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
+    def add_link_route(self, index: int, network: IPv4Network) -> None:
+        """Route a network to a link that has no address in it. Idempotent."""
+        route_fields = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_LINK, RTN_UNICAST)
+        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, 0)
+        body += attribute(RTA_DST, network.network_address.packed)
+        flags = NLM_F_CREATE | NLM_F_REPLACE
+        self.change(RTM_NEWROUTE, flags, body + number_attribute(RTA_OIF, index))
+
     def add_route(self, network: IPv4Network, hop: NextHop, owner: int = 0) -> None:
         """Add or replace a route to a network through a gateway. `routes` lists it.
 

@@ -2,7 +2,8 @@
 
 The services stay on the host's network. A socket keeps the namespace in which it was created, so
 they get their sockets for the pod network from that process (`network_holder.py` of the node
-agent). Pods and Services have the same addresses in 127/8 as without the namespaces.
+agent). Nodes and Services have the same addresses in 127/8 as without the namespaces. Pods have
+private addresses, with the host bits that they would have in 127/8.
 
 A request and its response are one JSON message each, on a Unix socket. The holder outlives an
 upgrade of the package, so the messages must stay compatible. Every call blocks, for microseconds
@@ -28,6 +29,8 @@ FAILURE: Final = "network.failure"
 """The file that records why the kernel refused to create the namespaces; written instead of
 starting a holder.
 """
+SETTINGS: Final = "network.json"
+"""The file with the holder's `pods` and `has_agents`. Holders of version 0.2.0 have none."""
 MESSAGE_BYTES_MAX: Final = 1 << 14
 SOCKETS_MAX: Final = 32
 """The maximum number of sockets per response."""
@@ -58,6 +61,13 @@ def failure(directory: Path | None) -> str:
         return ""
 
 
+def moved(subnet: str, network: IPv4Network) -> str:
+    """Return the subnet that is at the same position in `network`. Raises ValueError."""
+    old = IPv4Network(subnet, strict=False)
+    offset = int(old.network_address) & int(network.hostmask)
+    return f"{network.network_address + offset}/{old.prefixlen}"
+
+
 @dataclass(frozen=True, slots=True)
 class RootlessNetwork:
     """The pod network of a rootless cluster."""
@@ -65,13 +75,20 @@ class RootlessNetwork:
     directory: Path
     pods: IPv4Network
     services: IPv4Network
+    has_agents: bool = False
+    """Whether the node agents run in the holder's user and mount namespaces."""
 
     @classmethod
     def find(cls, directory: Path | None, pods: str, services: str) -> "RootlessNetwork | None":
         """Return the network of the holder in `directory`; None if pods share the host's."""
         if directory is None or failure(directory):
             return None
-        return cls(directory, IPv4Network(pods), IPv4Network(services))
+        try:
+            settings = orjson.loads((directory / SETTINGS).read_bytes())
+        except FileNotFoundError:
+            settings = {"pods": pods, "has_agents": False}
+        pods, has_agents = settings["pods"], settings["has_agents"]
+        return cls(directory, IPv4Network(pods), IPv4Network(services), has_agents)
 
     def has(self, host: str) -> bool:
         """Return whether `host` is a pod or Service IP. Node IPs are on the host."""

@@ -8,7 +8,8 @@ FIREWALL_REPORT: Final = "firewall.json"
 
 The proxy writes it before it becomes ready, and after each change of the host's firewall.
 """
-USE_FULL: Final = "pybernetes down && pybernetes up --full"
+RESTART: Final = "pybernetes down && pybernetes up"
+USE_FULL: Final = f"{RESTART} --full"
 FULL_PATH: Final = '"$(command -v pybernetes)"'
 """For sudo, whose PATH has no virtualenv."""
 _USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
@@ -82,11 +83,21 @@ NOT_DELEGATED: Final = Restriction(
     " | sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo systemctl daemon-reload"
     " && echo Now reboot",
 )
-NO_SCOPE: Final = Restriction(
-    "this node was started without cgroups", "pybernetes down && pybernetes up"
-)
+NO_SCOPE: Final = Restriction("this node was started without cgroups", RESTART)
+
+# What a user namespace cannot give to a pod, by the field that requests it.
+NEEDS_ROOT: Final = {
+    "hostPID": Restriction("only root may mount the host's /proc", _USE_ROOT),
+    "hostUsers: false": Restriction("one user's IDs do not suffice for each pod", _USE_ROOT),
+    "privileged": Restriction("only root may use the host's devices and kernel", _USE_ROOT),
+}
 
 _WAITING: Final = re.compile(r"the container needs namespaces for \w+, but (.*?)\. Fix: .*")
+
+
+def format_needs_root(field: str) -> str:
+    """Return the message with which a rootless node refuses a key of NEEDS_ROOT."""
+    return f"{field} is not supported on a rootless node, because {NEEDS_ROOT[field]}"
 
 
 def format_waiting(feature: str, restriction: Restriction) -> str:

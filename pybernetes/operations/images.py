@@ -1,7 +1,6 @@
 """Loads locally built images into a cluster's nodes, without a registry."""
 
 import asyncio
-import platform
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -9,15 +8,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
-from pybernetes.services.nodeagent.images import archives
 from pybernetes.services.nodeagent.images.store import ImageEntry, Store
 from pybernetes.services.nodeagent.node.runtimes import auto_choice
 from pybernetes.services.nodeagent.runtime.detect import START_TIMEOUT_S, detect_runtime
-from pybernetes.services.nodeagent.runtime.process.namespaces import explain_image_error
+from pybernetes.services.nodeagent.runtime.process import load
 
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""
@@ -48,14 +47,10 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
             case "cri":
                 return _import_with_ctr(spec.cri_socket, archive)
             case "process":
-                store = _store(spec)
                 try:
-                    names = asyncio.run(archives.load(store, archive, platform.machine(), name))
-                except (ImageError, ValueError) as error:
-                    raise ClusterError(f"{source}: {explain_image_error(error)}") from error
-                # otherwise a reboot would discard an image that cannot be pulled again
-                store.flush()
-                return names
+                    return _unpack(spec, archive, name)
+                except ImageError as error:
+                    raise ClusterError(f"{source}: {error}") from error
     raise ClusterError(f"nodes of runtime {runtime} have no images")
 
 
@@ -67,7 +62,8 @@ def images_of(spec: ClusterSpec) -> list[ImageEntry]:
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
             " `docker images` or `crictl images`"
         )
-    return list(_store(spec).images())
+    (store := Store(spec.image_store)).open()
+    return list(store.images())
 
 
 def _runtime_of(spec: ClusterSpec) -> str:
@@ -101,10 +97,15 @@ def _tagged(images: list[str], name: str) -> list[str]:
     return [name]
 
 
-def _store(spec: ClusterSpec) -> Store:
-    store = Store(spec.image_store)
-    store.open()
-    return store
+def _unpack(spec: ClusterSpec, archive: Path, name: str) -> list[str]:
+    """Load an archive into the process runtime's store. Raises ImageError."""
+    if not (spec.is_rootless_full and host_isolation.has_real_ids(spec)):
+        return load.load(spec.image_store, archive, name)
+    command = (*load.PROGRAM, str(spec.image_store), str(archive), name)
+    result = subprocess.run(command, capture_output=True, text=True, check=False, close_fds=False)
+    if result.returncode != 0:
+        raise ImageError(result.stderr.strip() or f"unpacking ended with {result.returncode}")
+    return result.stdout.split()
 
 
 @contextmanager

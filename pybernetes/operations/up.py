@@ -269,6 +269,7 @@ def prepare(
         fixed = overrides.keys() & networks.FLAGS.keys()
         used_cidrs = data_dirs.cidrs_taken()
         spec, sockets = networks.choose(spec, fixed, used_cidrs, data_dirs.networks_last_used())
+        spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
     else:
         sockets = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]
     claimed = ports.claim(spec.api_port, spec.api_address)

@@ -17,6 +17,7 @@ from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
 from pybernetes.component.run import Service as Running
+from pybernetes.linux.rootless_network import RootlessNetwork, moved
 
 from .boundaries import restarted
 from .cgroups.pods import open_groups
@@ -66,7 +67,7 @@ async def start(
     config = (credentials := await credentials_of(config, real)).applied(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
-    config, name = overlaid(config, settings := read(config.config)), config.node_name
+    config, name = overlaid(_located(config), settings := read(config.config)), config.node_name
     resources.callback((groups := open_groups(config, settings)).release)
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
@@ -124,6 +125,15 @@ async def start(
     tasks.create_task(heartbeat.run(), name="heartbeat")
     _keep(tasks, "certificates", partial(renew_certs, credentials, config, client, channel, real))
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
+
+
+def _located(config: Config) -> Config:
+    """Return the config with the range that this node's pods have in a rootless pod network."""
+    holder = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
+    if holder is None:
+        return config
+    pods = holder.pods
+    return replace(config, cluster_cidr=str(pods), pod_cidr=moved(config.pod_cidr, pods))
 
 
 def _keep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:

@@ -21,7 +21,14 @@ from pybernetes.component.run import Service
 from pybernetes.component.tls import tls_files
 from pybernetes.linux.rootless_network import RootlessNetwork
 
-from .config import Config, cluster_networks, has_host_bridge, reserved_fronts, with_kubeconfig
+from .config import (
+    Config,
+    cluster_networks,
+    has_host_bridge,
+    reserved_fronts,
+    with_kubeconfig,
+    with_rootless_network,
+)
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
@@ -57,6 +64,7 @@ log = get_logger("app")
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Start the proxy: the Services of its last table first, then its own listener."""
     config = with_kubeconfig(config, resources.enter_context(ExitStack()))
+    config, rootless = with_rootless_network(config)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
     progress, clock, writers = Progress(), SystemClock(), Writers(tasks)
@@ -66,7 +74,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
     syncs, load, outliers, bound = Syncs(clock), Load(), Outliers(), Bound()
     predecessor = Predecessor.find(bound)
-    engine = _engine(config, load, outliers, bound, resources)
+    engine = _engine(config, rootless, load, outliers, bound, resources)
     informers = Informers(client, tasks, managed_fields=False, release=config.release)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=cluster_clock(), ids=SystemIds())
     warnings = ServiceWarnings(events, informers.of(KubeService))
@@ -120,11 +128,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 
 
 def _engine(
-    config: Config, load: Load, outliers: Outliers, bound: Bound, resources: AsyncExitStack
+    config: Config,
+    rootless: RootlessNetwork | None,
+    load: Load,
+    outliers: Outliers,
+    bound: Bound,
+    resources: AsyncExitStack,
 ) -> Engine:
-    rootless = RootlessNetwork.find(
-        config.rootless_network, config.cluster_cidr, config.service_cidr
-    )
     if rootless is None:
         pods = IPv4Network(config.cluster_cidr)
 

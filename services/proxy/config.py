@@ -8,6 +8,7 @@ from pathlib import Path
 from pybernetes.component.config import ConfigError, checking, option, overlaid
 from pybernetes.component.release_options import ReleaseOptions
 from pybernetes.contracts import ingress_ports
+from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import targets
 
@@ -150,7 +151,14 @@ def serves_ingress(config: Config) -> bool:
 def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
     """Return the networks that need firewall rules; the kernel itself protects 127/8."""
     networks = map(ipaddress.IPv4Network, (config.cluster_cidr, config.service_cidr))
-    return [each for each in networks if config.local_bridge and not each.is_loopback]
+    is_on_host = config.local_bridge and not config.rootless_network
+    return [each for each in networks if is_on_host and not each.is_loopback]
+
+
+def with_rootless_network(config: Config) -> tuple[Config, RootlessNetwork | None]:
+    """Return the config with the range of a rootless pod network, and that network, if any."""
+    found = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
+    return replace(config, cluster_cidr=str(found.pods)) if found else config, found
 
 
 def with_node_settings(config: Config) -> Config:

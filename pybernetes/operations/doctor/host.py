@@ -24,7 +24,7 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     """Yield the checks for a cluster of this user, or for a new one."""
     yield check("namespaces", host_isolation.namespace_restriction(), "available")
     if not (is_privileged := preflight.is_privileged()):
-        ids = host_isolation.subordinate_id_restriction()
+        ids = host_isolation.user_id_restriction(spec)
         yield check("user-ids", ids, "images can switch users", WARNING)
     yield check("cgroups", host_isolation.cgroup_restriction(), "limits are enforced", WARNING)
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)

@@ -20,7 +20,7 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         *host_network.route_restrictions(spec),
     ]
     if not spec.privileged and spec.images == "always":
-        from pybernetes.cluster.host_isolation import subordinate_id_restriction
+        from pybernetes.cluster.host_isolation import user_id_restriction
 
-        restrictions += filter(None, [subordinate_id_restriction()])
+        restrictions += filter(None, [user_id_restriction(spec)])
     yield from (f"Warning: {each}" for each in restrictions)

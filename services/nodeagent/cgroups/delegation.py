@@ -13,6 +13,8 @@ from typing import Final
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
+from ..host.user_namespace import host_ids
+
 MOUNT: Final = Path("/sys/fs/cgroup")
 LEAF: Final = "init"
 """The leaf cgroup for the processes of a cgroup v2 that must delegate controllers to its
@@ -37,31 +39,31 @@ def own_scope() -> str:
 
 def user_manager() -> Path:
     """Return the cgroup directory of this user's systemd instance, which may not exist."""
-    uid = os.geteuid()
+    uid = host_ids().uid
     return MOUNT / f"user.slice/user-{uid}.slice/user@{uid}.service"
 
 
 def user_bus() -> Path:
     """Return the socket of this user's D-Bus."""
-    return Path(f"/run/user/{os.geteuid()}/bus")
+    return Path(f"/run/user/{host_ids().uid}/bus")
 
 
 def is_lingering() -> bool:
     """Return whether this user's systemd instance keeps running after logout."""
     try:
-        return os.path.exists(f"/var/lib/systemd/linger/{pwd.getpwuid(os.geteuid()).pw_name}")
+        return os.path.exists(f"/var/lib/systemd/linger/{pwd.getpwuid(host_ids().uid).pw_name}")
     except KeyError:
         return False
 
 
 def scope_restriction() -> Restriction | None:
     """Return why a rootless cluster that this process starts gets no scope."""
-    if os.geteuid() == 0:
+    if host_ids().uid == 0:
         return host_restrictions.CGROUPS_READ_ONLY
     if not (os.path.isdir("/run/systemd/system") and (MOUNT / "cgroup.controllers").exists()):
         return host_restrictions.NO_DELEGATION
     # From cron or a service, the scope would end with some unrelated login.
-    is_logged_in = own_cgroup().startswith(f"/user.slice/user-{os.geteuid()}.slice/")
+    is_logged_in = own_cgroup().startswith(f"/user.slice/user-{host_ids().uid}.slice/")
     if not (user_manager().is_dir() and (is_logged_in or is_lingering())):
         return host_restrictions.NO_USER_MANAGER
     return None if user_bus().exists() else host_restrictions.NO_USER_BUS

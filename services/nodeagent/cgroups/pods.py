@@ -41,7 +41,7 @@ from ..core.resources.groups import (
     shares_of,
 )
 from ..core.resources.psi import Stalls
-from ..host.privileges import is_root
+from ..host.privileges import is_host_root
 from ..uninterrupted import in_thread
 from . import delegation, leftovers
 from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable, find
@@ -352,7 +352,7 @@ def _scope() -> Hierarchy:
     """Return the cgroups that systemd has delegated to a rootless cluster. Raises Unavailable."""
     if scope := delegation.own_scope():
         return V2(Mount(delegation.MOUNT / scope.lstrip("/"), scope))
-    restriction = delegation.restriction(is_privileged=is_root())
+    restriction = delegation.restriction(is_privileged=is_host_root())
     raise Unavailable(restriction or host_restrictions.NO_SCOPE)
 
 

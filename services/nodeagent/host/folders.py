@@ -3,9 +3,12 @@
 The kernel releases a directory lock when its process exits, even after a crash.
 """
 
+import errno
 import fcntl
 import os
 import shutil
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,6 +17,7 @@ from pybernetes.linux.libc import checked, libc
 
 SHARED, EXCLUSIVE = fcntl.LOCK_SH, fcntl.LOCK_EX
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+PROGRAM = (sys.executable, "-P", "-m", "pybernetes.services.nodeagent.volumes.directories")
 
 
 def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
@@ -41,13 +45,33 @@ def share(descriptor: int) -> None:
 
 
 def remove(path: Path) -> None:
+    """Remove a directory recursively, even files of a rootless container's users."""
+    try:
+        remove_own(path)
+    except PermissionError:
+        if os.geteuid() == 0:
+            raise
+        run_as_root("remove", path)
+
+
+def run_as_root(command: str, *arguments: object) -> None:
+    """Run PROGRAM, which may use the files of every container user. Raises OSError."""
+    argv = (*PROGRAM, command, *map(str, arguments))
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        assert process.stderr is not None
+        cause = process.stderr.read().decode(errors="replace").strip()
+        if status := process.wait():
+            raise OSError(errno.EIO, cause or f"{command} ended with {status}", str(arguments[0]))
+
+
+def remove_own(path: Path) -> None:
     """Remove a directory recursively, regardless of its permissions."""
 
     def retry(function: Callable[[str], Any], name: str, _error: object) -> None:
         os.chmod(os.path.dirname(name), 0o700)
         if function in (os.open, os.scandir, os.listdir):
             os.chmod(name, 0o700)
-            remove(Path(name))
+            remove_own(Path(name))
         else:
             function(name)
 

@@ -7,9 +7,9 @@ import shutil
 import socket
 import stat
 import sys
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import ExitStack, aclosing, suppress
-from functools import cache
+from functools import cache, partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -18,9 +18,10 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from ..core.images.manifests import Blob, ImageError, UnpackForbidden, layer_names
-from ..host.folders import DIRECTORY_FLAGS
+from ..host.folders import DIRECTORY_FLAGS, run_as_root
+from ..host.user_namespace import Ids
 from ..uninterrupted import in_thread
-from .store import Store
+from .store import Store, layer_name
 
 UNPACK = Path(__file__).with_name("unpack.py")
 FORBIDDEN = 3
@@ -62,7 +63,7 @@ async def ensure(
     if not blobs:
         locks.callback(os.close, _lock_empty_layer(store))
         return (EMPTY_LAYER,)
-    names = layer_names(diff_ids)
+    names = tuple(map(layer_name, layer_names(diff_ids)))
     semaphore = asyncio.Semaphore(DOWNLOADS)
     last: asyncio.Task[None] | None = None
     try:
@@ -71,30 +72,53 @@ async def ensure(
                 zip(names, blobs, diff_ids, strict=True)
             ):
                 layer = Layer(name, blob, diff_id, names[:number][::-1])
-                last = group.create_task(
-                    _ensure_layer(store, layer, content, semaphore, last, locks)
-                )
+                fill = partial(_fill, store, layer, content, semaphore, last)
+                last = group.create_task(_ensure_layer(store, name, fill, locks))
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None  # the others failed the same way or were cancelled
     return names[::-1]
 
 
-async def _ensure_layer(
+async def ensure_copy(store: Store, layer: str, owner: Ids, locks: ExitStack) -> Path:
+    """Return a locked copy of a layer, in which `owner` owns every file. Raises OSError."""
+
+    async def fill(directory: Path, _lock: int) -> None:
+        await in_thread(run_as_root, "copy-for", store.layer(layer), directory, *owner)
+
+    await _ensure_layer(store, name := f"{layer}-{owner.uid}-{owner.gid}", fill, locks)
+    return store.layer(name)
+
+
+async def _fill(
     store: Store,
     layer: Layer,
     content: Content,
     semaphore: asyncio.Semaphore,
     below: "asyncio.Task[None] | None",
-    locks: ExitStack,
+    directory: Path,
+    lock: int,
 ) -> None:
-    """Lock an existing layer, or unpack it and commit it after the one `below`."""
+    """Unpack a layer, and complete it after the one `below`."""
+    async with semaphore:
+        implied = await _unpack(store, layer, directory, lock, content)
+    if below is not None:
+        await asyncio.wait([below])
+        below.result()
+    lower = [store.layer(name) for name in layer.lower_layers]
+    await in_thread(_inherit_all, directory, lower, implied)
+
+
+async def _ensure_layer(
+    store: Store, name: str, fill: Callable[[Path, int], Awaitable[None]], locks: ExitStack
+) -> None:
+    """Lock an existing layer, or `fill` its locked staging directory and commit it."""
     # The thread stores its lock itself: a cancelled `in_thread` drops its result.
     pending: list[tuple[Path, int]] = []
 
     def hold_or_begin() -> bool:
-        if (lock := store.hold(layer.name)) is not None:
+        if (lock := store.hold(name)) is not None:
             locks.callback(os.close, lock)
-        elif started := store.begin(layer.name):
+        elif started := store.begin(name):
             pending.append(started)
         return lock is not None or bool(pending)
 
@@ -104,14 +128,8 @@ async def _ensure_layer(
         if not pending:
             return
         directory, lock = pending[0]
-        async with semaphore:
-            implied = await _unpack(store, layer, directory, lock, content)
-        if below is not None:
-            await asyncio.wait([below])
-            below.result()
-        lower = [store.layer(name) for name in layer.lower_layers]
-        await in_thread(_inherit_all, directory, lower, implied)
-        store.finish(layer.name, lock)
+        await fill(directory, lock)
+        store.finish(name, lock)
         pending.clear()
         locks.callback(os.close, lock)
     finally:
@@ -207,7 +225,7 @@ def _inherit(top: Path, lower: Path, parts: Sequence[str]) -> bool:
         for part in parts:
             opened += [os.open(part, DIRECTORY_FLAGS, dir_fd=each) for each in opened[-2:]]
         parent_stat = os.fstat(opened[-2])
-        with suppress(PermissionError):  # rootless: every file has the same owner
+        with suppress(PermissionError):  # rootless, all files may have the same owner
             os.fchown(opened[-1], parent_stat.st_uid, parent_stat.st_gid)
         os.fchmod(opened[-1], stat.S_IMODE(parent_stat.st_mode))
     except (FileNotFoundError, NotADirectoryError, OSError):

@@ -1,6 +1,8 @@
 """The on-disk image store, shared by all agents of a host that use the same directory.
 
-- `layers/CHAIN/`: a layer's files, named by its chain ID
+- `layers/CHAIN/`: a layer's files, named by its chain ID; rootless, they all belong to the user
+- `layers/CHAIN-owners/`: the same with their owners, which are subordinate IDs of the user
+- `layers/LAYER-UID-GID/`: a copy with one owner, which is kept only while it is in use
 - `making/CHAIN/`: a layer that is being unpacked or removed
 - `images/ID.json`: an image's config and layers
 - `names/HASH.json`: maps a name to an image
@@ -21,10 +23,11 @@ from typing import Any
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core.images.configuration import Configuration, configuration
-from ..host import folders
+from ..host import folders, user_namespace
 
 REMOVED = "removed-"
 """The name prefix of directories in `making/` that are being removed."""
+OWNERS = "-owners"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,6 +58,16 @@ class ImageEntry:
     image: StoredImage
     names: tuple[str, ...]
     used_at: datetime
+
+
+def layer_name(chain: str) -> str:
+    """Return the name of a layer that this process unpacks."""
+    return chain + OWNERS * user_namespace.has_subordinate_ids()
+
+
+def has_owners(layer: str) -> bool:
+    """Return whether the files of a rootless cluster's layer have kept their owners."""
+    return layer.endswith(OWNERS)
 
 
 class Store:

@@ -104,7 +104,7 @@ def decompress(compressed, magic: bytes):
 class Layer:
     """Extracts a layer's files into the root directory, after the chroot."""
 
-    def __init__(self, tar, stream, bytes_max, *, is_root):
+    def __init__(self, tar, stream, bytes_max, last_ids, *, is_root):
         self.implied = set()
         """Parent directories without a tar entry of their own."""
         self._tar = tar
@@ -113,6 +113,7 @@ class Layer:
         self._parents = {"/"}
         self._times = {}
         self._is_root = is_root
+        self._last_ids = last_ids
         self._xattr = f"{'trusted' if self._is_root else 'user'}.overlay"
         self._opaque = set()
         self._whiteouts = set()
@@ -261,11 +262,12 @@ class Layer:
     def _set_metadata(self, member, path):
         """Set owner, mode, xattrs and mtime, in that order: each step may reset the later ones."""
         is_link = member.issym()
+        uid, gid = map(min, (member.uid, member.gid), self._last_ids)
         try:
-            os.chown(path, member.uid, member.gid, follow_symlinks=False)
+            os.chown(path, uid, gid, follow_symlinks=False)
         except OSError:
             if self._is_root:
-                raise  # when rootless, every file keeps the current owner
+                raise  # in an unprivileged container, every file keeps the current owner
         if not is_link:
             os.chmod(path, member.mode & 0o7777)
         for key, value in member.pax_headers.items():
@@ -288,6 +290,12 @@ def is_machine_root():
     with open("/proc/self/uid_map") as file:
         is_root = os.geteuid() == 0 and file.read().split()[2] == "4294967295"
     return is_root and bool(capabilities() & CAP_SYS_ADMIN)
+
+
+def last_id(name):
+    """Return the highest ID of a map. In a rootless cluster it also serves all higher IDs."""
+    with open(f"/proc/self/{name}") as file:
+        return max(int(first) + int(count) for first, _, count in map(str.split, file)) - 1
 
 
 def capabilities():
@@ -335,7 +343,7 @@ def main(directory, bytes_max, *packages):
     compressed = Stream(source)
     decompressed = decompress(compressed, source.peek(4)[:4])
     stream = compressed if decompressed is compressed else Stream(decompressed)
-    is_root = is_machine_root()
+    is_root, last_ids = is_machine_root(), (last_id("uid_map"), last_id("gid_map"))
     confine(directory)
     implied = set()
     try:
@@ -344,7 +352,7 @@ def main(directory, bytes_max, *packages):
         if stream.at:  # zero bytes are a valid empty layer
             raise
     else:
-        layer = Layer(tar, stream, int(bytes_max), is_root=is_root)
+        layer = Layer(tar, stream, int(bytes_max), last_ids, is_root=is_root)
         layer.unpack()
         implied = layer.implied
     while stream.read() or compressed.read():  # trailing data is part of the digest

@@ -93,6 +93,10 @@ class BoundMount:
     """HostToContainer or Bidirectional; empty means that later mounts do not propagate."""
     optional: bool = False
     """Whether a runtime that cannot mount may skip this mount."""
+    is_on_host: bool = False
+    """Whether it is from a hostPath or a static local PV, whose files the cluster does not own."""
+    provisioned: str = ""
+    """The directory of the dynamically provisioned local PV that contains the source, if any."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

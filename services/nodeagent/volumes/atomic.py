@@ -8,10 +8,12 @@ replaced whole, so that a reader never sees half of an update. Source: Kubernete
 import hashlib
 import os
 import shutil
+import stat
 from collections.abc import Iterable, Set
 from pathlib import Path
 
 from ..core.volumes.kinds import File
+from ..host import user_namespace
 from ..host.privileges import is_root
 from .ownership import set_group
 
@@ -53,7 +55,9 @@ def _write(target: Path, files: Iterable[File]) -> None:
         path.write_bytes(file.content)
         path.chmod(file.mode)
         if file.user is not None and is_root():
-            os.chown(path, file.user, -1)
+            os.chown(path, user_namespace.nearest_uid(file.user), -1)
+            if user_namespace.is_inside():  # Differs: a container may lack real IDs
+                path.chmod(file.mode | stat.S_IROTH)
 
 
 def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:

@@ -1,4 +1,4 @@
-"""A program that copies or removes the directory of a volume.
+"""A program that copies, converts or removes the directory of a volume or an image layer.
 
 It is a process of its own so that the agent can stop it, and so that in a rootless cluster it can
 enter a user namespace, where it may read and own the files of every container user.
@@ -11,7 +11,6 @@ import errno
 import os
 import shutil
 import stat
-import subprocess
 import sys
 import threading
 from collections.abc import Iterator
@@ -19,9 +18,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from ..host import folders, usage
+from ..host import folders, usage, volume_owners
+from ..host.user_namespace import Ids
 
-PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.directories")
 DEPTH_MAX: Final = 256
 """The deepest directory that is copied; each level costs a descriptor and stack frames."""
 _SELINUX_LABEL: Final = "security.selinux"
@@ -31,12 +30,10 @@ _SELINUX_LABEL: Final = "security.selinux"
 def copy(source: Path, partial: Path, target: Path) -> None:
     """Copy a tree to `partial`, and rename it to `target` when complete. Raises OSError."""
     remove(partial)
-    needed, free = usage.of_directory(source).bytes, shutil.disk_usage(target.parent).free
-    if needed > free:  # do not fill the disk, which would evict pods, on every attempt
-        raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: the copy needs {needed} bytes")
+    _require_space(source, target.parent)
     try:
         with _opened(source) as root:
-            _copy_entry(root, str(partial), {}, 0)
+            _copy_entry(root, str(partial), {}, 0, None)
         folders.sync(partial)
     except OSError:
         remove(partial)
@@ -49,20 +46,30 @@ def copy(source: Path, partial: Path, target: Path) -> None:
         os.close(parent)
 
 
+def copy_for(source: Path, target: Path, owner: Ids) -> None:
+    """Fill `target` with copies of the entries of `source`, all with one owner. Raises OSError."""
+    _require_space(source, target)
+    linked: dict[tuple[int, int], str] = {}
+    for name in os.listdir(source):
+        with _opened(source / name) as entry:
+            _copy_entry(entry, f"{target}/{name}", linked, 1, owner)
+
+
 def remove(path: Path) -> None:
-    """Remove a tree, if any, even files of a rootless container's users. Raises OSError."""
-    try:
-        if path.exists():
-            folders.remove(path)
-    except PermissionError:
-        if os.geteuid() == 0 or __name__ == "__main__":
-            raise
-        with subprocess.Popen((*PROGRAM, "remove", path), stdin=subprocess.PIPE) as process:
-            if process.wait():
-                raise
+    """Remove a tree, if any. Raises OSError."""
+    if path.exists():
+        folders.remove(path)
 
 
-def _copy_entry(entry: int, target: str, linked: dict[tuple[int, int], str], depth: int) -> None:
+def _require_space(source: Path, directory: Path) -> None:
+    """Do not fill the disk, which would evict pods, on every attempt."""
+    if (needed := usage.of_directory(source).bytes) > shutil.disk_usage(directory).free:
+        raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: the copy needs {needed} bytes")
+
+
+def _copy_entry(
+    entry: int, target: str, linked: dict[tuple[int, int], str], depth: int, owner: Ids | None
+) -> None:
     """Copy the open `entry`; `linked` has the copies of files with hard links, by inode."""
     info, source = os.fstat(entry), f"/proc/self/fd/{entry}"
     if stat.S_ISDIR(info.st_mode):
@@ -72,7 +79,7 @@ def _copy_entry(entry: int, target: str, linked: dict[tuple[int, int], str], dep
         for name in os.listdir(source):
             # a container may have removed the entry since it was listed
             with suppress(_Vanished), _opened(name, entry) as child:
-                _copy_entry(child, f"{target}/{name}", linked, depth + 1)
+                _copy_entry(child, f"{target}/{name}", linked, depth + 1, owner)
     elif (first := linked.get(inode := (info.st_dev, info.st_ino))) is not None:
         os.link(first, target, follow_symlinks=False)
         return
@@ -85,7 +92,7 @@ def _copy_entry(entry: int, target: str, linked: dict[tuple[int, int], str], dep
             _copy_data(source, target, info.st_size)
         else:
             os.mknod(target, info.st_mode, info.st_rdev)
-    _copy_metadata(source, target, info)
+    _copy_metadata(source, target, info, owner or Ids(info.st_uid, info.st_gid))
 
 
 def _copy_data(source: str, target: str, size: int) -> None:
@@ -108,9 +115,9 @@ def _copy_data(source: str, target: str, size: int) -> None:
         writer.truncate(size)
 
 
-def _copy_metadata(source: str, target: str, info: os.stat_result) -> None:
+def _copy_metadata(source: str, target: str, info: os.stat_result, owner: Ids) -> None:
     """Set the owner first, because that clears setuid bits and file capabilities."""
-    os.chown(target, info.st_uid, info.st_gid, follow_symlinks=False)
+    os.chown(target, *owner, follow_symlinks=False)
     if not stat.S_ISLNK(info.st_mode):
         for name in _attribute_names(source):
             os.setxattr(target, name, os.getxattr(source, name))
@@ -149,8 +156,8 @@ def _exit_with_agent() -> None:
     os._exit(1)
 
 
-def main(command: str, *paths: str) -> None:
-    """Run `copy SOURCE PARTIAL TARGET` or `remove PATH`; exit with the cause of a failure."""
+def main(*arguments: str) -> None:
+    """Run a command; exit with the cause of a failure."""
     from ..runtime.process.shim import users  # Linux only; `remove` also runs on macOS
     from ..runtime.process.shim.system import StartError
 
@@ -159,10 +166,16 @@ def main(command: str, *paths: str) -> None:
             users.enter_own()
     threading.Thread(target=_exit_with_agent, daemon=True).start()
     try:
-        if command == "copy":
-            copy(*map(Path, paths))
-        else:
-            remove(*map(Path, paths))
+        match arguments:
+            case ("copy", source, partial, target):
+                copy(Path(source), Path(partial), Path(target))
+            case ("copy-for", source, target, *ids):
+                copy_for(Path(source), Path(target), Ids(*map(int, ids)))
+            case ("convert", path, *ids):
+                old, new = (Ids(*map(int, each)) for each in (ids[:2], ids[2:]))
+                volume_owners.convert(Path(path), old, new)
+            case ("remove", path):
+                folders.remove_own(Path(path))
     except OSError as error:
         sys.exit(error.strerror or str(error))
 

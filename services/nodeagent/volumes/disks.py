@@ -11,7 +11,7 @@ from typing import Final
 
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Local, Remote
-from ..host.privileges import is_root
+from ..host.privileges import is_host_root
 from ..uninterrupted import finish, in_thread
 from . import ownership, remote
 
@@ -29,7 +29,7 @@ class Disks:
 
     async def mount(self, volume: Local, target: Path, group: int | None, policy: str) -> Path:
         """Mount a device if necessary and return the path. Raises ConfigError or OSError."""
-        if not is_root():
+        if not is_host_root():
             raise ConfigError(f'mounting the block device "{volume.path}" needs root')
         if not await in_thread(remote.is_mounted, target):
             kind = volume.type or DEFAULT_TYPE

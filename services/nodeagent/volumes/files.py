@@ -21,7 +21,7 @@ from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
-from ..host import log_links, mounting
+from ..host import log_links, mounting, user_namespace, volume_owners
 from ..host.privileges import is_root
 from ..runtime.protocol import BoundMount
 from . import atomic, directories, memory, ownership, paths, sub_paths
@@ -87,9 +87,13 @@ def bind(
     mounts: Iterable[Mount],
     volume_paths: Mapping[str, Path],
     warn: Callable[[str], None] = lambda _message: None,
+    contents: Iterable[Content] = (),
 ) -> list[BoundMount]:
     """Return a container's bind mounts; `warn` is told of lost propagation. Raises ConfigError."""
     bind_mounts, nested = [], []
+    outside = [each for each in contents if isinstance(each, Host | Local)]
+    provisioned = {x.name: x.path for x in outside if isinstance(x, Local) and x.may_create}
+    on_host = {each.name for each in outside} - provisioned.keys()
     sources = _sources(root.parents[1], container, [*mounts], volume_paths)
     for number, (mount, volume_path) in enumerate(sources):
         source = volume_path
@@ -115,6 +119,8 @@ def bind(
                 read_only=mount.read_only,
                 recursive_read_only=mount.recursive_read_only and not is_root(),
                 propagation=propagation,
+                is_on_host=mount.volume in on_host,
+                provisioned=provisioned.get(mount.volume, ""),
             )
         )
     targets = {each.target for each in bind_mounts}
@@ -200,7 +206,7 @@ def _empty(directory: Path, content: Empty, group: int | None) -> None:
         temporary.rename(directory)
     if not content.in_memory or not is_root() or os.path.ismount(directory):
         return
-    options = "mode=1777" if group is None else f"mode=3777,gid={group}"
+    options = "mode=1777" if group is None else f"mode=3777,gid={user_namespace.nearest_gid(group)}"
     if content.page_bytes:
         options += f",pagesize={content.page_bytes}"
         mounting.mount("nodev", directory, "hugetlbfs", options=options)
@@ -210,6 +216,8 @@ def _empty(directory: Path, content: Empty, group: int | None) -> None:
 
 def _local(content: Local, group: int | None, policy: str) -> Path:
     path = paths.local(content)
+    if content.may_create and user_namespace.has_subordinate_ids():
+        volume_owners.mark_if_empty(path)
     if not content.read_only and not path.is_block_device():
         ownership.ensure(path, group, policy=policy)
     return path

@@ -4,7 +4,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from ..host import mounting
+from ..host import mounting, user_namespace
 from ..uninterrupted import in_own_thread
 from . import sub_paths
 
@@ -37,7 +37,7 @@ def _overlay(layers: Sequence[Path], target: Path) -> None:
     def work() -> None:
         mounting.unshare_cwd()
         os.chdir(common_dir)
-        options = f"lowerdir={':'.join(names)}"
+        options = f"lowerdir={':'.join(names)}{',userxattr' * user_namespace.is_inside()}"
         mounting.mount("overlay", target, "overlay", mounting.MS_RDONLY, options)
 
     in_own_thread(work)

@@ -20,6 +20,7 @@ from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config
 from ..core.volumes.kinds import Local
+from ..host import folders
 from ..uninterrupted import finish
 from . import directories, paths
 
@@ -142,7 +143,7 @@ class LocalVolumes:
     async def _run_copy(self, source: Path, target: Path) -> None:
         """Run `directories.py`; its duration depends on the volume's size. Raises OSError."""
         process = await asyncio.create_subprocess_exec(
-            *(*directories.PROGRAM, "copy", source, _partial(target), target),
+            *(*folders.PROGRAM, "copy", source, _partial(target), target),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.PIPE,

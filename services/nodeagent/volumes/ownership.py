@@ -9,6 +9,7 @@ import stat
 from pathlib import Path
 
 from ..host.privileges import is_root
+from ..host.user_namespace import nearest_gid
 
 READ_BITS, WRITE_BITS = 0o440, 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"
@@ -20,7 +21,7 @@ def set_group(path: Path, group: int | None, *, read_only: bool = False) -> None
     """Set the group of a tree; the root comes last, because it marks the tree as done."""
     if group is None or not is_root():
         return
-    mode = READ_BITS if read_only else WRITE_BITS
+    group, mode = nearest_gid(group), READ_BITS if read_only else WRITE_BITS
     if path.is_dir():
         for _, names, files, directory in os.fwalk(path, topdown=False):
             for name in (*files, *names):
@@ -38,7 +39,8 @@ def _root_matches(path: Path, group: int) -> bool:
     """Return whether a volume's root directory already has the group and mode."""
     info = path.stat()
     required = WRITE_BITS | DIRECTORY_BITS
-    return info.st_gid == group and info.st_mode & required == required and path.is_dir()
+    has_group = info.st_gid == nearest_gid(group)
+    return has_group and info.st_mode & required == required and path.is_dir()
 
 
 def _set_entry_group(name: str, directory: int | None, group: int, mode: int) -> None:

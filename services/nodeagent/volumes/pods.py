@@ -99,7 +99,13 @@ class PodVolumes:
             return ContainerVolumes()
         root, warnings = self._root(pod), list[str]()
         bound = await in_thread(
-            files.bind, root, container.name, container_mounts, volume_paths, warnings.append
+            files.bind,
+            root,
+            container.name,
+            container_mounts,
+            volume_paths,
+            warnings.append,
+            resolved,
         )
         for text in warnings:
             self._recorder.event(pod, "Warning", "NoMountPropagation", text)

@@ -20,8 +20,12 @@ def in_hosts_file(text: str) -> str:
 
 
 def of_nodes(nodes: Iterable[NodeInfo], machine: Collection[str], pods: IPv4Network) -> str:
-    """Return the address of this machine's first node, or "". One in the pod network has priority,
-    because others may be Node objects without an agent.
+    """Return the address of this machine's first node, or "".
+
+    One in the pod network has priority, and then a rootless one, because others may be Node objects
+    without an agent.
     """
     local = [IPv4Address(each.address) for each in nodes if each.external_ip in ("", *machine)]
-    return str(min(local, key=lambda each: (each not in pods, each), default=""))
+    return str(
+        min(local, key=lambda each: (each not in pods, not each.is_loopback, each), default="")
+    )

@@ -9,12 +9,15 @@ from collections.abc import Callable, Iterable, Iterator
 from ipaddress import IPv4Network
 from pathlib import Path
 
+import msgspec
+
 from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import key_of
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Progress
+from pybernetes.linux.rootless_network import moved
 from pybernetes.machinery import well_known
 from pybernetes.rules import host_ports
 
@@ -209,8 +212,10 @@ class Follower:
         if (nodes := update.nodes) is not None:
             self._served_nodes = nodes
             infos = {k: NodeInfo(v) if isinstance(v, str) else v for k, v in nodes.nodes.items()}
-            self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
             pods = self._compiler.networks.pods
+            if self._compiler.networks.services.is_loopback:
+                infos = {name: _in_pod_network(info, pods) for name, info in infos.items()}
+            self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
             host = self._named_host or host_address.of_nodes(infos.values(), nodes.machine, pods)
             self._zone.update_nodes({name: info.address for name, info in infos.items()}, host)
         for entry in update.entries:
@@ -258,6 +263,13 @@ def _info(node: Node) -> NodeInfo:
         external_ip(node),
         node.status.daemon_endpoints.kubelet_endpoint.port,
     )
+
+
+def _in_pod_network(info: NodeInfo, pods: IPv4Network) -> NodeInfo:
+    """A rootless cluster's pod range can change while it is down, but a Node's podCIDR cannot."""
+    if info.address.startswith("127.") and "." in info.pod_cidr:
+        return msgspec.structs.replace(info, pod_cidr=moved(info.pod_cidr, pods))
+    return info
 
 
 def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:

@@ -30,7 +30,6 @@ from ...core.pods.observed import (
 )
 from ...core.resources.storage import Storage
 from ...host.disks import directory_usage, files_usage
-from ...host.folders import remove
 
 KEPT_RUNS = 2
 """The newest run and the one before, for `kubectl logs --previous`."""
@@ -186,13 +185,15 @@ class PodFiles:
         attempts = sorted(int(each) for each in _names(directory) if each.isdigit())
         return [RunFiles(directory / str(attempt)) for attempt in attempts]
 
+    def outdated_runs(self, name: str, attempt: int) -> list[RunFiles]:
+        """Return all runs but the one before `attempt`; its own is left if it never started."""
+        runs = self.runs(name)
+        kept = [each for each in runs[-KEPT_RUNS + 1 :] if each.path.name != str(attempt)]
+        return [each for each in runs if each not in kept]
+
     def new_run(self, name: str, attempt: int, spec: dict[str, Any]) -> RunFiles:
-        """Create the directory of a run, and remove all runs but the previous one."""
-        for old in self.runs(name)[: -KEPT_RUNS + 1]:
-            remove(old.path)
+        """Create the directory of a run."""
         path = self.path / "containers" / name / str(attempt)
-        if path.exists():  # left by an attempt that never started
-            remove(path)
         (path / "scratch").mkdir(parents=True)
         _write(path / "spec.json", {**spec, "scratch": str(path / "scratch")})
         return RunFiles(path)

@@ -75,14 +75,14 @@ class LocalImages:
         self._mode = config.images
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
-        self._store = Store((config.image_dir or config.data_dir / "images").absolute())
+        self.store = Store((config.image_dir or config.data_dir / "images").absolute())
         self._pulls = Pulls(config.docker_login)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def start(self) -> None:
         """Clean up unfinished work of a previous agent."""
         if self._mode != NEVER:
-            await in_thread(self._store.open)
+            await in_thread(self.store.open)
             self._flush_in_background()
 
     def is_needed(self, config: ContainerConfig) -> bool:
@@ -104,7 +104,7 @@ class LocalImages:
         """
         image = await self._acquire(config, locks, emit)
         return ImageRoot(
-            image, reference_of(config.image), tuple(map(self._store.layer, image.layers))
+            image, reference_of(config.image), tuple(map(self.store.layer, image.layers))
         )
 
     async def layers_of(
@@ -118,7 +118,7 @@ class LocalImages:
             text = f"volume {config.name}: this node does not use images"
             raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
         image = await self._acquire(config, locks, emit)
-        return tuple(map(self._store.layer, image.layers))
+        return tuple(map(self.store.layer, image.layers))
 
     async def _acquire(
         self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
@@ -126,15 +126,15 @@ class LocalImages:
         while True:
             await self._pulls.ensure(_ImagesOf(self, config), config, emit)
             image = self.usable(config)
-            if image is not None and await in_thread(self._store.hold_all, image, locks):
+            if image is not None and await in_thread(self.store.hold_all, image, locks):
                 break  # otherwise the image was just removed
-        self._store.use(image.id)
+        self.store.use(image.id)
         return image
 
     def usable(self, config: ContainerConfig) -> StoredImage | None:
         """Return a container's image if it is present and the pod's credentials allow its use."""
         name = reference_of(config.image)
-        stored = self._store.find(str(name))
+        stored = self.store.find(str(name))
         is_allowed = stored is not None and may_use(stored.keys, matching(name, config.logins))
         return stored if is_allowed else None
 
@@ -161,21 +161,21 @@ class LocalImages:
     def _puller(self) -> "Puller":
         from ...images.pull import Puller  # its HTTP client takes 100 ms to import
 
-        return Puller(self._store, platform.machine(), self._insecure, self._mirrors)
+        return Puller(self.store, platform.machine(), self._insecure, self._mirrors)
 
     def _flush_in_background(self) -> None:
         """Flush new images to disk in the background, since that may be slow."""
-        Thread(target=self._store.flush, name="images-settle", daemon=True).start()
+        Thread(target=self.store.flush, name="images-settle", daemon=True).start()
 
     async def images(self) -> list[Image]:
         if self._mode == NEVER:
             return []
-        entries = await in_thread(lambda: list(self._store.images()))
+        entries = await in_thread(lambda: list(self.store.images()))
         return [_describe(each.image, each.names, each.used_at) for each in entries]
 
     async def remove(self, id: str) -> None:
         """Remove an image unless a container uses it."""
-        await in_thread(self._store.remove, id)
+        await in_thread(self.store.remove, id)
 
 
 @dataclass(frozen=True, slots=True)

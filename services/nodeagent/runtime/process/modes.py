@@ -3,9 +3,9 @@
 import os
 from typing import Final
 
-from pybernetes.machinery.host_restrictions import Restriction, format_waiting
+from pybernetes.machinery.host_restrictions import Restriction, format_needs_root, format_waiting
 
-from ...host.privileges import can_switch_users, is_root
+from ...host.privileges import can_switch_users, is_host_root
 from ..protocol import BoundMount, ContainerConfig, StartError
 
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -19,9 +19,8 @@ def rootless_mode(
     Differs: a `plain` container gets no service account token. Raises StartError for a container
     that needs more than this agent is allowed to do.
     """
-    if config.security.privileged and not is_root():
-        text = f"container {config.name} is privileged, which a rootless node does not support"
-        raise StartError("CreateContainerError", text)
+    if config.security.privileged and not is_host_root():
+        raise StartError("CreateContainerError", format_needs_root("privileged"))
     is_other_user = config.user not in (None, os.getuid()) or config.group not in (
         None,
         os.getgid(),
@@ -37,7 +36,7 @@ def rootless_mode(
     if feature is None:
         return "plain"
     refuse(feature, restriction)
-    return "root" if is_root() else "user"
+    return "root" if is_host_root() else "user"
 
 
 def refuse(feature: str, restriction: Restriction | None) -> None:

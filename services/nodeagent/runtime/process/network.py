@@ -227,12 +227,15 @@ def _connect(
         outside.add_pair(interface, _index_of(outside, bridge), "eth0", mac, namespace.fileno())
     with Netlink() as inside:
         inside.set_up(_index_of(inside, "lo"))
-        if pod.ip.is_loopback:
+        if gateway.is_loopback:
             route_loopback_addresses(inside)
         index = _index_of(inside, "eth0")
         inside.add_address(index, pod)
         inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
         inside.set_up(index)
+        if gateway not in pod.network:  # rootless: nodes are in 127/8, where the host has them too
+            inside.add_link_route(index, IPv4Network(gateway))
+            outside.add_link_route(_index_of(outside, bridge), pod.network)
         if 0 < mtu_bytes < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
             inside.limit_network_mtu(index, pod.network, mtu_bytes - VXLAN_OVERHEAD_BYTES)
         inside.add_default_route(gateway, mtu_bytes if mtu_bytes < ETHERNET_MTU_BYTES else 0)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.machinery.host_restrictions import USE_FULL
 
 from ...config import Config
 from .files import PodFiles
@@ -17,6 +18,7 @@ SHARED: Final = (
     "The pod shares the host's network: it has no cluster DNS, cannot reach the kubernetes"
     " Service, and cannot listen on a port that another pod or program uses"
 )
+NOT_SHARED: Final = f"Without root, shareProcessNamespace needs --full: {USE_FULL}"
 
 
 def add_node(holder: RootlessNetwork, node: Config) -> None:

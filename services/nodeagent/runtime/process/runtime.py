@@ -15,6 +15,7 @@ from dataclasses import asdict
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
+from typing import Any
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.timers import MovableClock
@@ -29,7 +30,7 @@ from ...core.images.sources import NEVER
 from ...core.node.settings import Settings
 from ...core.pods.observed import Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
-from ...host import log_links
+from ...host import log_links, user_namespace
 from ...host.folders import remove
 from ...uninterrupted import finish, in_thread
 from .. import localhost
@@ -43,7 +44,7 @@ from ..protocol import (
     StartError,
     discard_event,
 )
-from . import network, rootless
+from . import network, owners, rootless
 from .attach import ProcessAttach, attach
 from .exec import ProcessExec, start_exec
 from .files import PodFiles, RunFiles
@@ -82,6 +83,7 @@ class ProcessRuntime(ContainerRuntime):
         self._clock = clock
         self._root = config.data_dir.absolute() / "pods"
         self._privileged = not config.node_ip.startswith("127.")
+        self._may_mount = self._privileged or user_namespace.is_inside()
         self._holder = RootlessNetwork.find(
             config.rootless_network, config.cluster_cidr, config.service_cidr
         )
@@ -155,6 +157,8 @@ class ProcessRuntime(ContainerRuntime):
         files.path.mkdir(exist_ok=True, mode=0o700)
         self._shims.start()  # starts in parallel with the first pod's network setup
         shared: dict[str, object] = {"netns": None}
+        if self._may_mount:
+            await in_thread(remove_shared, files)
         if self._privileged:
             shared = await self._create_namespaces(files, config)
         try:
@@ -162,12 +166,15 @@ class ProcessRuntime(ContainerRuntime):
                 shared = await in_thread(
                     rootless.add_pod, self._holder, self._config, files, config.ip
                 )
+            if self._may_mount and not config.host_ipc:
+                await in_thread(create_shared, files)
+                shared |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
             if config.sysctls:
                 await in_thread(set_sysctls, files, config.sysctls)
         except OSError as error:
             text = f"Failed to create pod sandbox: {error.strerror}"
             raise StartError("FailedCreatePodSandBox", text) from error
-        if config.share_processes and self._privileged and not config.host_pid:
+        if config.share_processes and self._may_mount and not config.host_pid:
             shared["pause"] = await finish(self._shims.pause(files.path))
         shared["etc"] = files.write_etc({"resolv.conf": config.resolv_conf, "hosts": config.hosts})
         files.save_sandbox({**asdict(config), **shared})
@@ -178,7 +185,6 @@ class ProcessRuntime(ContainerRuntime):
         interface = network.interface_of(config.uid)
         async with self._network:
             await in_thread(network.remove_namespace, files.netns, interface)
-        await in_thread(remove_shared, files)
         if not config.host_users:
             first = first_user(config.ip)
             response = await finish(self._shims.make_users(files.path, first))
@@ -201,9 +207,6 @@ class ProcessRuntime(ContainerRuntime):
             if not config.host_users:
                 await in_thread(network.in_namespaces, [files.netns], network.set_default_sysctls)
             shared["netns"] = str(files.netns)
-        if not config.host_ipc:
-            await in_thread(create_shared, files)
-            shared |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
         return shared
 
     async def start_container(
@@ -227,6 +230,10 @@ class ProcessRuntime(ContainerRuntime):
             spec = spec_of(
                 self._config, self._settings, sandbox, config, image, target_pid, restriction
             )
+            if spec["mode"] == "user":
+                await owners.adapt(spec, config.mounts, self._images.store, locks)
+                if sandbox.get("share_processes") and not sandbox.get("pause"):
+                    emit("ProcessNamespaceNotShared", rootless.NOT_SHARED)
             try:
                 spec |= await in_thread(
                     self._groups.add_container, group, config.name, config.limits
@@ -240,7 +247,7 @@ class ProcessRuntime(ContainerRuntime):
             if config.log_link:  # collectors expect an id of 64 hex digits
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
                 log_links.add(config.log_link, digest)
-            await finish(self._start(uid, files.new_run(config.name, config.attempt, spec)))
+            await finish(self._start(uid, config, spec))
         if text := self._groups.not_enforced(group, config.limits):
             emit("LimitsNotEnforced", text)
         if image is None and self._config.images != NEVER:
@@ -255,8 +262,12 @@ class ProcessRuntime(ContainerRuntime):
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
 
-    async def _start(self, uid: str, run: RunFiles) -> None:
+    async def _start(self, uid: str, config: ContainerConfig, spec: dict[str, Any]) -> None:
         """Start a shim, wait until its process runs, and watch for its exit."""
+        files = PodFiles(self._root / uid)
+        for old in files.outdated_runs(config.name, config.attempt):
+            await in_thread(remove, old.path)  # its writable layer may be large
+        run = files.new_run(config.name, config.attempt, spec)
         try:
             async with asyncio.timeout(SHIM_START_TIMEOUT_S):
                 response = await self._shims.run(run.path)
@@ -266,7 +277,7 @@ class ProcessRuntime(ContainerRuntime):
         # again, even if the response was lost because this agent was paused or the shim was killed.
         if not response and not run.log.exists():
             await kill_run(run.path)
-            remove(run.path)
+            await in_thread(remove, run.path)
             raise StartError("RunContainerError", "the container did not start in time")
         if response not in ("ok", ""):
             message = f"failed to start container: {response}"
@@ -304,7 +315,7 @@ class ProcessRuntime(ContainerRuntime):
         elif files.netns.exists():
             async with self._network:
                 await in_thread(network.remove_namespace, files.netns, network.interface_of(uid))
-        if self._privileged:
+        if self._may_mount:
             await in_thread(remove_shared, files)
         if (pause := files.pause()) is not None:
             await terminate(pause, 0)

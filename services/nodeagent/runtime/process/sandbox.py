@@ -9,8 +9,10 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from pybernetes.machinery.host_restrictions import format_needs_root
+
 from ...core.pods.sysctls import namespace_of, normalize
-from ...host import mounting
+from ...host import mounting, user_namespace
 from ..protocol import SandboxConfig
 from .files import PodFiles
 from .network import in_namespaces, unshare_to
@@ -52,10 +54,10 @@ def first_user(ip: str) -> int:
 def unsupported_reason(config: SandboxConfig, *, has_namespaces: bool) -> str:
     """Return why a sandbox config is unsupported on this node; empty if it is supported."""
     if not (config.host_users or has_namespaces):
-        return "hostUsers: false is not supported on a rootless node"
+        return format_needs_root("hostUsers: false")
     for name in config.sysctls:
-        if not has_namespaces:
-            return f'sysctl "{name}" cannot be set without root'
+        if not (has_namespaces or user_namespace.is_inside()):
+            return f'sysctl "{name}" cannot be set without root or --full'
         kind = namespace_of(normalize(name))
         if not kind:
             return f'sysctl "{name}" is not in a separate kernel namespace'

@@ -4,20 +4,22 @@ import os
 from dataclasses import asdict
 from typing import Any, Final
 
-from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
+from pybernetes.machinery.host_restrictions import USE_FULL, Restriction, format_needs_root
 
 from ...config import Config
 from ...core.images.configuration import STANDARD_PATH
 from ...core.node.settings import Settings
+from ...host import user_namespace
 from ..protocol import ContainerConfig, StartError
 from .confinement import confinement
 from .host_view import host_view
 from .images import ImageRoot
 from .modes import is_dispensable, rootless_mode
+from .owners import can_use_real_ids
 
 SHM: Final = "/dev/shm"
 SCRATCH_BYTES: Final = 1 << 30
-"""The size limit of a container's writable layer, which is in memory."""
+"""The size limit of a writable layer in memory: on the host's files, or on some file systems."""
 
 
 def spec_of(
@@ -28,7 +30,7 @@ def spec_of(
     image: ImageRoot | None,
     target_pid: int | None,
     restriction: Restriction | None,
-) -> dict[str, object]:
+) -> dict[str, Any]:
     """Return the spec without its cgroup fields. Raises StartError if unsupported."""
     if not config.command and image is None:
         raise StartError(
@@ -39,6 +41,8 @@ def spec_of(
     has_network = not node.node_ip.startswith("127.")
     own_root = image is not None or bool(sandbox["netns"])  # for the cluster's resolv.conf
     mode = "root" if has_network else rootless_mode(config, restriction, has_own_root=own_root)
+    if mode == "user" and sandbox.get("host_pid"):
+        raise StartError("CreateContainerError", format_needs_root("hostPID"))
     mounts = config.mounts
     if mode == "plain":
         mounts = [each for each in mounts if not is_dispensable(each)]
@@ -67,6 +71,8 @@ def spec_of(
         "target_pid": target_pid,
         **{key: sandbox.get(key) for key in ("etc", "ipcns", "userns", "host_ipc", "host_pid")},
         "cluster_userns": sandbox.get("cluster_userns"),
+        "inside_userns": user_namespace.is_inside(),
+        "real_ids": user_namespace.is_inside() and can_use_real_ids(mounts),
         "first_user": sandbox.get("first_user", 0),
         "shm": SHM if sandbox.get("host_ipc") else sandbox.get("shm"),
         "pidns": f"/proc/{pause['first']}/ns/pid" if (pause := sandbox.get("pause")) else None,

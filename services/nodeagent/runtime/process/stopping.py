@@ -33,7 +33,10 @@ async def stop(run: RunFiles, grace_s: float) -> None:
     for number, wait_s in steps:
         if wait_s == 0:
             continue
-        _signal(state["pid"], number, whole_group=spec["mode"] == "plain")
+        try:
+            _signal(state["pid"], number, whole_group=spec["mode"] == "plain")
+        except PermissionError:  # it is in the user namespace of a pod network that has died
+            _signal(state["shim"], signal.SIGKILL, whole_group=False)
         try:
             async with asyncio.timeout(wait_s):
                 await gone(state["shim"])

@@ -9,6 +9,8 @@ Each run has a directory, whose `spec.json` fully describes the container:
 
 - `mode`: `root`, `user` (root of an unprivileged user namespace: `cluster_userns`, or a new one),
   or `plain`: the host's own processes and files, without the `masked` directories.
+- `inside_userns`: the shim is in the cluster's user namespace already. With `real_ids`, the
+  container's user is one of that namespace; otherwise it is that root, under another name.
 - `hidden`, `shared`, `masked`: without `layers`, the host directories that are replaced by empty
   ones, the paths inside them that stay visible, and the paths that are covered wherever they are
   visible. With `public_only`, the container can read only world-readable host files.

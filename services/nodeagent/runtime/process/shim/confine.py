@@ -35,7 +35,7 @@ def confine(spec: Spec) -> None:
             file.write(f"exec {spec['apparmor']}")
     if spec.get("seccomp") and not loads_seccomp_late(spec):
         load(spec["seccomp"])
-    if "capabilities" in spec and spec["mode"] == "root" and not spec.get("users"):
+    if "capabilities" in spec and spec["mode"] != "plain" and spec["own_ids"]:
         retain_only(spec["capabilities"])
     if "capabilities" in spec and spec["mode"] == "plain" and os.geteuid() == 0:
         # An unprivileged container may lack CAP_SETPCAP.
@@ -49,7 +49,7 @@ def confine(spec: Spec) -> None:
 
 def finish(spec: Spec) -> None:
     """Apply the restrictions that must follow the switch to the container's user."""
-    if "capabilities" in spec and (spec["mode"] == "user" or spec.get("users")):
+    if "capabilities" in spec and not spec["own_ids"]:
         retain_only(spec["capabilities"])  # entering a user namespace grants all capabilities again
     # Without a user namespace, loading a seccomp filter requires no_new_privs.
     if spec.get("no_new_privileges") or (spec.get("seccomp") and spec["mode"] == "plain"):
@@ -63,7 +63,7 @@ def loads_seccomp_late(spec: Spec) -> bool:
 
     An earlier filter must allow more syscalls, but without no_new_privs, loading needs privileges.
     """
-    return bool(spec.get("no_new_privileges") or spec["mode"] != "root" or spec.get("users"))
+    return bool(spec.get("no_new_privileges") or spec["mode"] == "plain" or not spec["own_ids"])
 
 
 def retain_only(allowed: Container[int]) -> None:

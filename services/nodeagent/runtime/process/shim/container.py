@@ -93,6 +93,7 @@ def enter_namespaces(spec: Spec) -> None:
 def apply_identity(spec: Spec) -> None:
     """Switch to the container's user, working directory and restrictions."""
     identity.complete(spec)
+    spec["own_ids"] = identity.has_own_ids(spec)
     confine.confine(spec)
     identity.take(spec)
     os.chdir(spec["working_dir"] or "/")

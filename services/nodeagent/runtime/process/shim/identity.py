@@ -2,15 +2,18 @@
 
 import os
 import stat
+from collections.abc import Callable
 from contextlib import suppress
 
 from . import users
 from .system import CLONE_NEWUSER, StartError, call
 from .types import Spec
 
+PR_SET_DUMPABLE = 4
 
-def complete(spec: Spec) -> None:
-    """Resolve user, group, groups and HOME from the new root's passwd and group files.
+
+def complete(spec: Spec, locate: Callable[[str], str] = str) -> None:
+    """Resolve user, group, groups and HOME from the image's files, which `locate` finds.
 
     Containers on the host's files get only the IDs in the pod spec, not the host's group
     memberships.
@@ -20,11 +23,11 @@ def complete(spec: Spec) -> None:
     user, _, group = (spec.get("user") or "0").partition(":")
     if spec["uid"] is not None:
         user, group = str(spec["uid"]), ""
-    passwd = table("/etc/passwd")
+    passwd = table(locate("/etc/passwd"))
     passwd_entry = next((each for each in passwd if each[0] == user), None)
     passwd_entry = passwd_entry or next((each for each in passwd if each[2] == user), None)
     name, _, uid, gid, *rest = passwd_entry or ("", "", user, "0")
-    groups = table("/etc/group")
+    groups = table(locate("/etc/group"))
     gid = next((each[2] for each in groups if group and group in (each[0], each[2])), group or gid)
     if not uid.isdigit():
         raise StartError(f"unable to find user {user}: no matching entries in passwd file")
@@ -45,9 +48,21 @@ def table(path: str) -> list[list[str]]:
     return []
 
 
+def has_own_ids(spec: Spec) -> bool:
+    """Return whether the container can switch to its IDs, and needs no further user namespace."""
+    if spec["mode"] != "user":
+        return not spec.get("users")
+    uid, gid = spec["uid"] or 0, spec["gid"] or 0
+    is_mapped = uid <= users.last_id("uid_map") and gid <= users.last_id("gid_map")
+    return bool(spec.get("real_ids")) and is_mapped
+
+
 def take(spec: Spec) -> None:
     """Switch to the container's user and groups, dropping all other groups."""
     uid, gid, groups = spec.get("uid"), spec.get("gid"), spec.get("groups") or []
+    if spec["mode"] == "user":
+        take_rootless(uid or 0, gid or 0, groups, is_real=bool(spec.get("real_ids")))
+        return
     if spec["mode"] == "root":
         chown_streams((uid or 0) + spec.get("first_user", 0))
     elif spec["mode"] == "plain" and uid and os.geteuid() == 0:
@@ -58,10 +73,27 @@ def take(spec: Spec) -> None:
         uid, gid = uid or 0, gid or 0
     if spec["mode"] == "plain" and uid is None and gid is None and not groups:
         return
-    if spec["mode"] == "user" and (uid or gid):
-        users.enter(uid or 0, gid or 0)  # maps the only available user to this UID
-        return
-    if os.geteuid() == 0 and may_set_groups():
+    switch(uid, gid, groups)
+
+
+def take_rootless(uid: int, gid: int, groups: list[int], *, is_real: bool) -> None:
+    """Switch to the nearest IDs of the namespace; a nested one renames them if they differ.
+
+    Without real IDs, the nearest are always root's.
+    """
+    last_uid, last_gid = users.last_id("uid_map"), users.last_id("gid_map")
+    nearest = (min(uid, last_uid), min(gid, last_gid)) if is_real else (0, 0)
+    if is_real or nearest == (uid, gid):
+        chown_streams(nearest[0])
+        switch(*nearest, [min(each, last_gid) for each in groups])
+    if nearest != (uid, gid):
+        call("prctl", PR_SET_DUMPABLE, 1, 0, 0, 0)  # or the ID maps would belong to root
+        users.enter(uid, gid)
+
+
+def switch(uid: int | None, gid: int | None, groups: list[int]) -> None:
+    """Set the groups if that is allowed, and then the IDs that are given."""
+    if os.geteuid() == 0 and users.may_set_groups():
         os.setgroups([*([] if gid is None else [gid]), *(each for each in groups if each != gid)])
     if gid is not None:
         os.setresgid(gid, gid, gid)
@@ -74,9 +106,3 @@ def chown_streams(uid: int) -> None:
     for descriptor in (0, 1, 2):
         if stat.S_ISFIFO(os.fstat(descriptor).st_mode) or os.isatty(descriptor):
             os.fchown(descriptor, uid, -1)
-
-
-def may_set_groups() -> bool:
-    """Return whether setgroups is allowed in this user namespace."""
-    with open("/proc/self/setgroups") as file:
-        return file.read() == "allow\n"

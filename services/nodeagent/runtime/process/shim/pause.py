@@ -4,6 +4,7 @@ import os
 import signal
 import socket
 
+from . import users
 from .confine import retain_only
 from .system import (
     CLONE_NEWNS,
@@ -41,6 +42,9 @@ def pause(client: socket.socket) -> int:
 
 def drop_privileges() -> None:
     """Drop all mounts and privileges, which containers could otherwise reach through /proc."""
+    uid, gid = min(NOBODY, users.last_id("uid_map")), min(NOBODY, users.last_id("gid_map"))
+    if users.may_set_groups():
+        os.setgroups([])
     call("unshare", CLONE_NEWNS)
     mount(None, "/", None, MS_REC | MS_PRIVATE)
     mount("tmpfs", "/tmp", "tmpfs", MS_RDONLY, "size=4k")
@@ -48,7 +52,6 @@ def drop_privileges() -> None:
     call("umount2", b".", MNT_DETACH)
     os.chdir("/")
     retain_only(())
-    os.setgroups([])
-    os.setresgid(NOBODY, NOBODY, NOBODY)
-    os.setresuid(NOBODY, NOBODY, NOBODY)
+    os.setresgid(gid, gid, gid)
+    os.setresuid(uid, uid, uid)
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # again, because changing the user clears it

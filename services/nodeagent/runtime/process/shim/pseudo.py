@@ -4,6 +4,7 @@ import os
 import stat
 from collections.abc import Sequence
 
+from . import users
 from .system import (
     MNT_DETACH,
     MS_BIND,
@@ -17,6 +18,7 @@ from .system import (
     call,
     copy_mount,
     mount,
+    put_mount,
 )
 from .types import Device, Mounted, Spec
 
@@ -53,11 +55,16 @@ def make_mount_point(path: str) -> None:
     os.makedirs(path, exist_ok=True)
 
 
-def make_sys(groups: Sequence[Mounted], *, privileged: bool) -> None:
+def make_sys(groups: Sequence[Mounted], host_sys: str, spec: Spec) -> None:
     """Mount /sys, and below it the hierarchies that `cgroup_mounts` returned."""
-    flags = NOSUID_NODEV_NOEXEC | (0 if privileged else MS_RDONLY)
+    flags = NOSUID_NODEV_NOEXEC | (0 if spec.get("privileged") else MS_RDONLY)
     make_mount_point("/sys")
-    mount("sysfs", "/sys", "sysfs", flags)
+    try:
+        mount("sysfs", "/sys", "sysfs", flags)
+    except StartError:  # rootless: in the host's network, or if parts of its /sys are masked
+        if spec["mode"] == "root":
+            raise
+        copy_sys(host_sys, flags)
     is_v1 = bool(groups) and groups[0][0] != CGROUPS  # cgroup v1: one directory per hierarchy
     if is_v1:
         mount("tmpfs", CGROUPS, "tmpfs", NOSUID_NODEV_NOEXEC, "mode=755,size=64k")
@@ -66,6 +73,19 @@ def make_sys(groups: Sequence[Mounted], *, privileged: bool) -> None:
         mount(kind, path, kind, flags, options)
     if is_v1:
         mount(None, CGROUPS, None, MS_BIND | MS_REMOUNT | flags)
+
+
+def copy_sys(host_sys: str, flags: int) -> None:
+    """Show the host's /sys without /sys/fs, whose cgroup mounts could not be removed from a copy.
+
+    In the container's cgroup namespace their roots would be `/..`, which crashes Java.
+    """
+    mount("tmpfs", "/sys", "tmpfs", NOSUID_NODEV_NOEXEC, "mode=555,size=64k")
+    os.makedirs(CGROUPS)
+    for name in sorted(set(os.listdir(host_sys)) - {"fs"}):
+        os.mkdir(f"/sys/{name}")
+        put_mount(copy_mount(f"{host_sys}/{name}", MS_RDONLY), f"/sys/{name}")
+    mount(None, "/sys", None, MS_BIND | MS_REMOUNT | flags)
 
 
 def mask() -> None:
@@ -144,10 +164,11 @@ def make_devices(spec: Spec, extra: Sequence[Device]) -> None:
         os.symlink(target, f"/dev/{name}")
     for name in ("pts", "mqueue", "shm"):
         os.mkdir(f"/dev/{name}")
-    group = "" if spec["mode"] == "user" else f",gid={owner + TTY}"
+    group = f",gid={owner + TTY}" if users.last_id("gid_map") >= TTY else ""
     options = f"newinstance,ptmxmode=0666,mode=0620{group}"
     mount("devpts", "/dev/pts", "devpts", MS_NOSUID | MS_NOEXEC, options)
-    mount("mqueue", "/dev/mqueue", "mqueue", NOSUID_NODEV_NOEXEC)
+    if not (spec["mode"] == "user" and spec.get("host_ipc")):  # only root may mount the host's
+        mount("mqueue", "/dev/mqueue", "mqueue", NOSUID_NODEV_NOEXEC)
     if not spec.get("shm"):
         mount("tmpfs", "/dev/shm", "tmpfs", NOSUID_NODEV_NOEXEC, "mode=1777,size=64m")
     for path, kind, number in extra:

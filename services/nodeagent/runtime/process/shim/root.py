@@ -12,7 +12,6 @@ from contextlib import suppress
 
 from . import host
 from .pseudo import (
-    CGROUPS,
     NOSUID_NODEV_NOEXEC,
     cgroup_mounts,
     devices,
@@ -66,14 +65,8 @@ def make_root(spec: Spec) -> None:
     is_root, mounted = spec["mode"] == "root", read_mounts()
     is_on_host = not spec.get("layers")
     is_privileged = bool(spec.get("privileged"))
-    groups, trees = cgroup_mounts(mounted) if is_root else [], {}
     extra_devices = host_devices() if is_privileged else []
-    if not is_root:  # /sys shows the host's network, and only root may mount that
-        trees["/sys"] = copy_mount("/sys", MS_RDONLY)
-        if spec.get("cgroups"):  # programs read their resource limits from the cgroup mounts
-            trees[CGROUPS] = copy_mount(os.path.dirname(spec["cgroups"][0]), MS_RDONLY)
-    if spec.get("shm"):
-        trees["/dev/shm"] = copy_mount(spec["shm"])
+    trees = {"/dev/shm": copy_mount(spec["shm"])} if spec.get("shm") else {}
     mount(None, "/", None, MS_REC | MS_PRIVATE)
     trees |= devices(spec)
     overlay(spec)
@@ -85,8 +78,7 @@ def make_root(spec: Spec) -> None:
     writable = ["/", *(each for each in empty if not is_below(each, dict(volumes)))]
     make_mount_point("/proc")
     mount("proc", "/proc", "proc", NOSUID_NODEV_NOEXEC)
-    if is_root:
-        make_sys(groups, privileged=is_privileged)
+    make_sys(cgroup_mounts(mounted), f"/proc/self/fd/{old}/sys", spec)
     make_devices(spec, extra_devices)
     for target, tree in trees.items():
         put(tree, target)
@@ -160,11 +152,10 @@ def overlay(spec: Spec) -> None:
     os.chdir(mapped(common_dir, base, spec))
     lower = ":".join(escaped(os.path.relpath(each, common_dir)) for each in layers)
     dirs = f"lowerdir={lower},upperdir={escaped(base)}/upper,workdir={escaped(base)}/work"
-    if not spec.get("has_others"):  # files of other UIDs could not be removed from the disk
-        make_scratch(spec)
-        with suppress(StartError):  # not every file system can be an overlay's upper layer
-            mount("overlay", f"{base}/root", "overlay", flags, f"{options},{dirs}")
-            return
+    make_scratch(spec)
+    with suppress(StartError):  # not every file system can be an overlay's upper layer
+        mount("overlay", f"{base}/root", "overlay", flags, f"{options},{dirs}")
+        return
     mount_scratch(spec)
     mount("overlay", f"{base}/root", "overlay", flags, f"{options},{dirs}")
 

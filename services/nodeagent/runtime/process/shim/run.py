@@ -17,7 +17,7 @@ from .console import READ_BYTES, Console, listen, streams
 from .container import TERMINAL, container
 from .descriptors import receive
 from .log import Log, now
-from .system import CLONE_NEWPID, StartError, call, pidfd_open
+from .system import CLONE_NEWPID, CLONE_NEWUSER, StartError, call, pidfd_open
 from .types import Spec
 
 LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
@@ -37,10 +37,7 @@ def run(directory: str, client: socket.socket) -> int:
     listener = listen(directory)
     child_streams, outputs, stdin = streams(spec)
     shim_socket, child_socket = socket.socketpair()
-    if spec.get("cluster_userns"):
-        spec["has_others"] = users.join(spec["cluster_userns"])
-    elif spec["mode"] == "user":
-        spec["has_others"] = users.enter_own()
+    enter_user_namespace(spec)
     enter_pid_namespace(spec)
     started = now()
     pid = os.fork()
@@ -83,6 +80,17 @@ def lock_layers(layers: Sequence[str]) -> None:
     """Lock an image's layers until this process exits, which prevents their removal."""
     for each in layers:
         fcntl.flock(os.open(each, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
+
+
+def enter_user_namespace(spec: Spec) -> None:
+    """Become root of a rootless container's user namespace: the cluster's, or a new one."""
+    if spec.get("inside_userns"):
+        return
+    if spec.get("cluster_userns"):
+        with open(spec["cluster_userns"]) as file:
+            call("setns", file.fileno(), CLONE_NEWUSER)
+    elif spec["mode"] == "user":
+        users.enter_own()
 
 
 def enter_pid_namespace(spec: Spec) -> None:

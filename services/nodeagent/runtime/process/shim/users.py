@@ -49,10 +49,10 @@ def create_for_pod(directory: str, first: int, client: socket.socket) -> int:
     return 0
 
 
-def enter_own() -> bool:
-    """Enter a new unprivileged user namespace as root; return whether it maps several UIDs.
+def enter_own() -> None:
+    """Enter a new unprivileged user namespace as root.
 
-    It does if the user has subordinate IDs (subuid(5)), and newuidmap and newgidmap are installed.
+    The other IDs are the user's subordinate IDs (subuid(5)), if newuidmap and newgidmap map them.
     """
     uid, gid = os.geteuid(), os.getegid()
     parent_socket, child_socket = socket.socketpair()
@@ -74,15 +74,18 @@ def enter_own() -> bool:
     parent_socket.close()
     if status != 0:
         map_single_user(0, uid, 0, gid)
-    return status == 0
 
 
-def join(path: str) -> bool:
-    """Join a user namespace that `enter_own` created; return whether it has more than one user."""
-    with open(path) as file:
-        call("setns", file.fileno(), CLONE_NEWUSER)
-    with open("/proc/self/uid_map") as file:
-        return len(file.readlines()) > 1
+def last_id(name: str) -> int:
+    """Return the highest ID in this process's `uid_map` or `gid_map`."""
+    with open(f"/proc/self/{name}") as file:
+        return max(int(first) + int(count) for first, _, count in map(str.split, file)) - 1
+
+
+def may_set_groups() -> bool:
+    """Return whether setgroups is allowed in this user namespace."""
+    with open("/proc/self/setgroups") as file:
+        return file.read() == "allow\n"
 
 
 def subordinate_ids(path: str, uid: int) -> list[str] | None:

@@ -1,0 +1,79 @@
+"""The user namespace of a rootless `--full` cluster, in which the node agents run as root.
+
+There they mount volumes and change the owners of files with the same code as a root cluster. Root
+of the namespace is the cluster's user on the host, and the other IDs are that user's subordinate
+IDs. An agent keeps the host's network.
+"""
+
+import os
+from typing import Final, NamedTuple
+
+from pybernetes.linux.libc import checked, libc
+
+ID_MAX: Final = (1 << 32) - 2
+
+
+class Ids(NamedTuple):
+    """A user and a group."""
+
+    uid: int
+    gid: int
+
+
+_on_host: Ids | None = None
+"""Who this process was before it entered the namespace; None outside."""
+_last = Ids(ID_MAX, ID_MAX)
+
+
+def join(holder: int) -> None:
+    """Enter the user and mount namespaces of the process `holder`. Raises OSError.
+
+    The caller has one thread. The mounts of pods then outlive their agent.
+    """
+    on_host = Ids(os.geteuid(), os.getegid())
+    os.environ.setdefault("HOME", os.path.expanduser("~"))  # or it would be root's
+    with open(f"/proc/{holder}/ns/user") as users, open(f"/proc/{holder}/ns/mnt") as mounts:
+        for each in (users, mounts):
+            checked(libc.setns(each.fileno(), 0), f"setns {each.name}")
+    record_entry(on_host)
+
+
+def record_entry(on_host: Ids) -> None:
+    """Record that this process has become root of such a namespace."""
+    global _on_host, _last
+    _on_host, _last = on_host, last_ids(os.getpid())
+
+
+def last_ids(pid: int) -> Ids:
+    """Return the highest IDs in a process's namespace, whose maps start at 0 and have no gaps."""
+
+    def last(name: str) -> int:
+        with open(f"/proc/{pid}/{name}") as file:
+            return sum(int(line.split()[2]) for line in file) - 1
+
+    return Ids(last("uid_map"), last("gid_map"))
+
+
+def is_inside() -> bool:
+    """Return whether this process is root only in the namespace."""
+    return _on_host is not None
+
+
+def has_subordinate_ids() -> bool:
+    """Return whether this process is inside, and files can belong to other users there."""
+    return is_inside() and _last.uid > 0
+
+
+def host_ids() -> Ids:
+    """Return this process's user and group as the host sees them."""
+    return _on_host or Ids(os.geteuid(), os.getegid())
+
+
+def nearest_uid(uid: int) -> int:
+    """Return the UID that owns a container user's files. The last one serves all higher UIDs."""
+    return min(uid, _last.uid)
+
+
+def nearest_gid(gid: int) -> int:
+    """Like `nearest_uid`, for a group."""
+    return min(gid, _last.gid)

@@ -1,0 +1,54 @@
+"""Records whether the files of a rootless cluster's PV belong to the users that wrote them.
+
+With real user IDs they do. Otherwise, and in every PV of version 0.2.0 or older, the files of a
+container's user belong to root of the user namespace. The mark is an extended attribute of the
+volume's directory, so clones and snapshots have it too.
+"""
+
+import errno
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from .user_namespace import Ids
+
+ATTRIBUTE: Final = "user.pybernetes.real-ids"
+
+
+def has_real_ids(volume: Path) -> bool | None:
+    """Return whether a volume is marked; None if its file system cannot tell. Raises OSError."""
+    try:
+        os.getxattr(volume, ATTRIBUTE)
+    except PermissionError:  # it belongs to a subordinate ID
+        return True
+    except OSError as error:
+        if error.errno not in (errno.ENODATA, errno.ENOTSUP):
+            raise
+        return False if error.errno == errno.ENODATA else None
+    return True
+
+
+def mark_if_empty(volume: Path) -> None:
+    """Mark a new volume, before a container with real IDs writes to it. Raises OSError."""
+    with os.scandir(volume) as entries:
+        if next(entries, None) is None and has_real_ids(volume) is False:
+            os.setxattr(volume, ATTRIBUTE, b"")
+
+
+def convert(volume: Path, old: Ids, new: Ids) -> None:
+    """Give the files of one user and group to another, and then update the mark. Raises OSError.
+
+    An interrupted conversion is repeated. Symlinks are never followed.
+    """
+    for _, names, files, directory in os.fwalk(volume):
+        for name in (".", *files, *names):  # `names` also has the symlinks to directories
+            with suppress(FileNotFoundError):  # a running container has removed it
+                info = os.stat(name, dir_fd=directory, follow_symlinks=False)
+                if info.st_uid == old.uid:
+                    gid = new.gid if info.st_gid == old.gid else -1
+                    os.chown(name, new.uid, gid, dir_fd=directory, follow_symlinks=False)
+    if new.uid:
+        os.setxattr(volume, ATTRIBUTE, b"")
+    elif has_real_ids(volume):
+        os.removexattr(volume, ATTRIBUTE)

@@ -1,0 +1,47 @@
+"""Loads an image archive into a node's store, for `pybernetes load`.
+
+As a program, `STORE ARCHIVE NAME`, it does so in a user namespace with the user's subordinate IDs,
+so that the files keep their owners, and prints the names.
+"""
+
+import asyncio
+import platform
+import sys
+from pathlib import Path
+from typing import Final
+
+from ...core.images.manifests import ImageError
+from ...host import user_namespace
+from ...images import archives
+from ...images.store import Store
+from .namespaces import explain_image_error
+from .shim import system, users
+
+PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
+
+
+def load(directory: Path, archive: Path, name: str) -> list[str]:
+    """Return the names of the loaded images. Raises ImageError."""
+    store = Store(directory)
+    store.open()
+    try:
+        names = asyncio.run(archives.load(store, archive, platform.machine(), name))
+    except (ImageError, ValueError) as error:
+        raise ImageError(explain_image_error(error)) from error
+    store.flush()  # otherwise a reboot would discard an image that cannot be pulled again
+    return names
+
+
+def main(directory: str, archive: str, name: str) -> None:
+    """Exit with the cause of a failure."""
+    on_host = user_namespace.host_ids()
+    try:
+        users.enter_own()
+        user_namespace.record_entry(on_host)
+        sys.stdout.write("\n".join(load(Path(directory), Path(archive), name)))
+    except (ImageError, OSError, system.StartError) as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,84 @@
+"""Makes a rootless container's image and PVs match the way in which it gets its user.
+
+A container with real IDs runs as a subordinate ID, and expects files to have their own owners. Any
+other container runs as the cluster's user under another name, and expects that user to own
+everything. Images and PVs last longer than that choice, which changes with an upgrade from version
+0.2.0, with `--full`, and with the user's subordinate IDs.
+"""
+
+import os
+import stat
+from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from ...core.images.manifests import ImageError
+from ...host import folders, user_namespace, volume_owners
+from ...host.user_namespace import Ids
+from ...images.store import Store, has_owners
+from ...uninterrupted import in_thread
+from ..protocol import BoundMount, StartError
+from .shim import identity, system
+
+ROOT = Ids(0, 0)
+
+
+def can_use_real_ids(mounts: Sequence[BoundMount]) -> bool:
+    """Return whether a container gets real IDs: not if that would lock it out of the user's files.
+
+    Raises StartError.
+    """
+    try:
+        on_host = [os.stat(each.source) for each in mounts if each.is_on_host]
+    except OSError as error:
+        raise StartError("CreateContainerError", f"hostPath: {error}") from error
+    return not any(each.st_uid == 0 and not each.st_mode & stat.S_IWOTH for each in on_host)
+
+
+async def adapt(
+    spec: dict[str, Any], mounts: Sequence[BoundMount], store: Store, locks: ExitStack
+) -> None:
+    """Convert the PVs that do not match, and replace such an image's layers with copies.
+
+    The copies stay locked until `locks` is closed. Raises StartError.
+    """
+    is_real = spec["real_ids"] and user_namespace.has_subordinate_ids()
+    layers = [Path(each) for each in spec.get("layers", ())]
+    needs_copy = bool(layers) and has_owners(layers[0].name) != is_real
+    try:
+        volumes = {Path(each.provisioned) for each in mounts if each.provisioned}
+        volumes = {each for each in volumes if volume_owners.has_real_ids(each) is (not is_real)}
+        if not (needs_copy or volumes) or not (user := await in_thread(_user, spec, layers)).uid:
+            return  # root may use the files of every user
+        old, new = (ROOT, user) if is_real else (user, ROOT)
+        for volume in sorted(volumes):
+            await in_thread(folders.run_as_root, "convert", volume, *old, *new)
+        if needs_copy:
+            from ...images.layers import ensure_copy  # rarely needed
+
+            spec["layers"] = [
+                str(await ensure_copy(store, each.name, new, locks)) for each in layers
+            ]
+    except (OSError, ImageError) as error:
+        text = f"cannot give the files of the image and the volumes to the user: {error}"
+        raise StartError("CreateContainerError", text) from error
+
+
+def _user(spec: dict[str, Any], layers: Sequence[Path]) -> Ids:
+    """Return the IDs that own the files of the container's user; root's if it has no such user."""
+    resolved = {**spec, "env": {}}
+    try:
+        identity.complete(resolved, partial(_in_layers, layers))
+    except system.StartError:  # the shim reports it
+        return ROOT
+    uid, gid = resolved["uid"] or 0, resolved["gid"] or 0
+    return Ids(user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))
+
+
+def _in_layers(layers: Sequence[Path], path: str) -> str:
+    """Return the topmost layer's regular file at `path`, or an empty one."""
+    candidates = (f"{os.path.realpath(layer)}{path}" for layer in layers)
+    found = (each for each in candidates if os.path.realpath(each) == each and os.path.isfile(each))
+    return next(found, os.devnull)
