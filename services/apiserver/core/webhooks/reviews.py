@@ -161,6 +161,8 @@ def _patch(response: Json) -> Sequence[Json]:
         operations = orjson.loads(base64.b64decode(encoded, validate=True))
     except (binascii.Error, TypeError, orjson.JSONDecodeError) as error:
         raise ValueError(f"received undecodable patch in webhook response: {error}") from None
+    if operations is None:  # how Go encodes a nil slice
+        return ()
     if not isinstance(operations, list):
         raise ValueError("received undecodable patch in webhook response: not an array")
     return operations
