@@ -12,7 +12,7 @@ import orjson
 from pybernetes.machinery.resource import Json
 
 from .http_proxy import proxy_middleware
-from .trust import client_context
+from .peer_tls import PeerTls
 
 if TYPE_CHECKING:
     import aiohttp
@@ -35,16 +35,16 @@ class Remote:
 
     def __init__(
         self,
-        context: ssl.SSLContext | None,
+        tls: PeerTls | None,
         timeout_s: float,
         headers: Mapping[str, str] = {},
         server_name: str | None = None,
     ) -> None:
-        """Without a `context`, certificates are verified against the system's CAs.
+        """Without `tls`, certificates are verified against the host's CAs.
 
         `server_name` replaces the host name in certificate verification.
         """
-        self._context = context
+        self._tls = tls
         self._timeout_s = timeout_s
         self._headers = headers
         self._server_name = server_name
@@ -83,17 +83,21 @@ class Remote:
 
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._context or client_context()),
                 middlewares=(proxy_middleware,),
                 timeout=aiohttp.ClientTimeout(total=self._timeout_s),
                 headers={"Accept": "application/json", **self._headers},
             )
         if body is not None:
             headers = {"Content-Type": "application/json", **headers}
+        session, self._tls = self._session, self._tls or PeerTls()
+
+        async def attempt(tls: ssl.SSLContext) -> aiohttp.ClientResponse:
+            return await session.request(
+                method, url, data=body, headers=headers, ssl=tls, server_hostname=self._server_name
+            )
+
         try:
-            async with self._session.request(
-                method, url, data=body, headers=headers, server_hostname=self._server_name
-            ) as response:
+            async with await self._tls.connect(attempt) as response:
                 raw = await _read(url, response.content)
                 if not 200 <= response.status < 300:
                     text = raw[:1000].decode("utf-8", "replace")

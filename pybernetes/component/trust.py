@@ -4,13 +4,24 @@
 extension, and before 3.13 it refuses an intermediate CA or a leaf as the trust anchor.
 """
 
+import os
 import ssl
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.transport.ca_bundles import certificates_in
 
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+HOST_BUNDLES: Final = (
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch
+    "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora, RHEL
+    "/etc/ssl/ca-bundle.pem",  # openSUSE
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/cert.pem",  # Alpine
+)
+HOST_DIRECTORIES: Final = "/etc/ssl/certs:/etc/pki/tls/certs"
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,15 +34,56 @@ class TlsFiles:
     key: Path
 
 
-def client_context(*, ca_file: str | Path | None = None, ca_pem: str = "") -> ssl.SSLContext:
-    """Return a context that trusts the given CAs, or else the system's. Raises OSError."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.verify_flags = VERIFY_FLAGS
-    if ca_file or ca_pem:
-        context.load_verify_locations(cafile=ca_file or None, cadata=ca_pem or None)
+def client_context(*, ca_file: str | Path | None = None) -> ssl.SSLContext:
+    """Return a context that trusts the CAs in a file, or else the host's. Raises OSError."""
+    if not ca_file and certificates_in(pem := _host_cas()):
+        return trusting(pem)[0]
+    context = _verifying_context()
+    if ca_file:
+        context.load_verify_locations(ca_file)
     else:
         context.load_default_certs()
     return context
+
+
+def trusting(pem: bytes) -> tuple[ssl.SSLContext, list[bytes]]:
+    """Return a context that trusts a bundle, and the bundle's certificates.
+
+    As in Go, malformed certificates are skipped. Raises SSLError if none is left.
+    """
+    context, loaded = _verifying_context(), []
+    for certificate in dict.fromkeys(certificates_in(pem)):
+        with suppress(ssl.SSLError, UnicodeError):
+            context.load_verify_locations(cadata=certificate.decode("ascii"))
+            loaded.append(certificate)
+    if not loaded:
+        text = "unable to load root certificates: unable to parse bytes as PEM block"
+        raise ssl.SSLError(ssl.SSL_ERROR_SSL, text)
+    return context, loaded
+
+
+def _verifying_context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags = VERIFY_FLAGS
+    return context
+
+
+def _host_cas() -> bytes:
+    """Read the CAs where Go looks for them, and those of this Python, which may have its own.
+
+    Source: Go crypto/x509/root_unix.go.
+    """
+    python = ssl.get_default_verify_paths()
+    bundle = os.environ.get("SSL_CERT_FILE") or next(filter(os.path.isfile, HOST_BUNDLES), "")
+    directories = (os.environ.get("SSL_CERT_DIR") or HOST_DIRECTORIES).split(":")
+    files, contents = [bundle, python.cafile or ""], []
+    for directory in filter(None, (*directories, python.capath)):
+        with suppress(OSError):
+            files += [os.path.join(directory, name) for name in os.listdir(directory)]
+    for file in dict.fromkeys(map(os.path.realpath, filter(os.path.isfile, files))):
+        with suppress(OSError):
+            contents.append(Path(file).read_bytes())
+    return b"\n".join(contents)
 
 
 def insecure_context() -> ssl.SSLContext:

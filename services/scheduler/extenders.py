@@ -6,10 +6,7 @@ Source: Kubernetes pkg/scheduler/extender.go, schedule_one.go.
 """
 
 import base64
-import ssl
-import tempfile
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +16,8 @@ import orjson
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
-from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Internal
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
@@ -199,36 +196,22 @@ class Extenders:
 def _remote(index: int, extender: Extender) -> Remote:
     tls = extender.tls_config
     try:
-        context = _tls_context(tls, enable_https=extender.enable_https)
+        peer = _peer_tls(tls, enable_https=extender.enable_https)
     except (OSError, ValueError) as error:  # an SSLError is an OSError
         raise ConfigError(f"--config: extenders[{index}].tlsConfig: {error}") from error
     server_name = tls.server_name if tls is not None else ""
-    return Remote(context, extender.timeout_s, server_name=server_name or None)
+    return Remote(peer, extender.timeout_s, server_name=server_name or None)
 
 
-def _tls_context(tls: TlsConfig | None, *, enable_https: bool) -> ssl.SSLContext | None:
-    """Build the TLS client context; None means the system defaults."""
+def _peer_tls(tls: TlsConfig | None, *, enable_https: bool) -> PeerTls | None:
     if tls is None and not enable_https:
         return None
     tls = tls or TlsConfig()
-    ca_data = base64.b64decode(tls.ca_data).decode()
-    context = client_context(ca_file=None if ca_data else tls.ca_file, ca_pem=ca_data)
-    if tls.insecure or (enable_https and not (ca_data or tls.ca_file)):
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    if tls.cert_data or tls.cert_file:
-        with ExitStack() as stack:
-            cert = _file(stack, tls.cert_data, tls.cert_file)
-            context.load_cert_chain(cert, _file(stack, tls.key_data, tls.key_file))
-    return context
+    ca, cert = _content(tls.ca_data, tls.ca_file), _content(tls.cert_data, tls.cert_file)
+    pair = (cert, _content(tls.key_data, tls.key_file)) if cert else None
+    is_insecure = tls.insecure or (enable_https and not (tls.ca_data or tls.ca_file))
+    return PeerTls(ca, pair, is_insecure=is_insecure)
 
 
-def _file(stack: ExitStack, data: str, name: str) -> str:
-    """Return `name`, or a temporary file that holds `data`: ssl loads certificates only
-    from files.
-    """
-    if not data:
-        return name
-    path = Path(stack.enter_context(tempfile.TemporaryDirectory()), "pem")
-    path.write_bytes(base64.b64decode(data))
-    return str(path)
+def _content(data: str, file: str) -> bytes:
+    return Path(file).read_bytes() if file and not data else base64.b64decode(data)

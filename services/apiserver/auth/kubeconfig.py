@@ -4,14 +4,12 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/webhook.go.
 """
 
 import base64
-import ssl
 from pathlib import Path
 
 from pybernetes.client.kubeconfig import cluster_and_user, content
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote
-from pybernetes.component.trust import client_context
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.key_pairs import load
 
 from ..core import trees
 
@@ -28,16 +26,13 @@ def webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
     elif trees.text(user, "username"):
         pair = f"{user['username']}:{trees.text(user, 'password')}"
         headers["Authorization"] = f"Basic {base64.b64encode(pair.encode()).decode()}"
-    return Remote(_context(file, cluster, user), timeout_s, headers), url
+    return Remote(_tls(file, cluster, user), timeout_s, headers), url
 
 
-def _context(file: Path, cluster: Json, user: Json) -> ssl.SSLContext:
-    ca_pem = content(file, cluster, "certificate-authority")
-    context = client_context(ca_pem=ca_pem.decode())
-    if cluster.get("insecure-skip-tls-verify"):
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    certificate, key = content(file, user, "client-certificate"), content(file, user, "client-key")
-    if certificate and key:
-        load(context, (certificate, key))
-    return context
+def _tls(file: Path, cluster: Json, user: Json) -> PeerTls:
+    pair = content(file, user, "client-certificate"), content(file, user, "client-key")
+    return PeerTls(
+        content(file, cluster, "certificate-authority"),
+        pair if all(pair) else None,
+        is_insecure=bool(cluster.get("insecure-skip-tls-verify")),
+    )

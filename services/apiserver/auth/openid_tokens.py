@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
-from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.machinery.resource import Json
 
@@ -40,7 +40,7 @@ class _Keys:
         self._issuer = issuer
         self._clock = clock
         self.remote = Remote(
-            client_context(ca_pem=issuer.authority) if issuer.authority else None, TIMEOUT_S
+            PeerTls(issuer.authority.encode()) if issuer.authority else None, TIMEOUT_S
         )
         self._by_id: Mapping[str, Any] = {}
         self._fetched_s = float("-inf")

@@ -5,7 +5,10 @@ Source: Kubernetes pkg/registry/core/pod/strategy.go, whose proxy transport does
 
 import asyncio
 import ssl
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.trust import insecure_context
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.transport.http.reply import Disconnected
@@ -66,6 +69,23 @@ class TlsPipe:
         data = await self._inner.read()
         self._incoming.write(data)
         return bool(data)
+
+
+@asynccontextmanager
+async def secured(
+    dial: Callable[[], AbstractAsyncContextManager[Pipe]], tls: PeerTls, host: str
+) -> AsyncGenerator[Pipe, None]:
+    """Connect to a verified server. Raises what `dial` and `TlsPipe.handshake` raise."""
+
+    async def attempt(context: ssl.SSLContext) -> tuple[Pipe, AsyncExitStack]:
+        async with AsyncExitStack() as stack:
+            pipe = TlsPipe(await stack.enter_async_context(dial()), context, host)
+            await pipe.handshake()
+            return pipe, stack.pop_all()
+
+    pipe, stack = await tls.connect(attempt)
+    async with stack:
+        yield pipe
 
 
 async def wrap(inner: Pipe, context: ssl.SSLContext | None = None, host: str = "") -> TlsPipe:

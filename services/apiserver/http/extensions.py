@@ -9,22 +9,24 @@ import asyncio
 import base64
 import random
 import ssl
+from collections.abc import AsyncGenerator
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import lru_cache, partial
 from urllib.parse import quote
 
 import orjson
 
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.tls import TlsFiles, key_pair
-from pybernetes.component.trust import client_context, insecure_context
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
-from pybernetes.transport import key_pairs
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.pipes import Pipe
 
 from ..auth.authn import User
-from ..backends import tls_pipe
 from ..backends.agents import Nodes
-from ..backends.resolving import Upstream
+from ..backends.resolving import Upstream, connected
+from ..backends.tls_pipe import secured
 from ..backends.upstream import Exchange
 from ..core import trees
 from ..core.aggregation import conditions
@@ -35,6 +37,7 @@ from .upstreams import Upstreams
 
 TIMEOUT_S = 10.0
 HTTPS_PORT = 443
+TLS_SETTINGS_MAX = 32
 HEADER_SAFE = "!#$&'*+^`|"
 """Punctuation allowed in header names; other characters in extra keys are percent-encoded."""
 
@@ -77,18 +80,20 @@ class Extensions:
             Target(services, namespace, proxy_name)
         )
         host = f"{name}.{namespace}.svc"
-        return Extension(upstream, self._nodes, user, _context(spec, self._tls), host)
+        pair = self._tls and key_pair(self._tls.cert, self._tls.key).newest()
+        tls = _tls(trees.text(spec, "caBundle"), pair, bool(spec.get("insecureSkipTLSVerify")))
+        return Extension(upstream, self._nodes, user, tls, host)
 
 
 class Extension(Proxying):
     """A proxy to one extension API server on behalf of a user."""
 
     def __init__(
-        self, upstream: Upstream, nodes: Nodes, user: User, context: ssl.SSLContext, host: str
+        self, upstream: Upstream, nodes: Nodes, user: User, tls: PeerTls, host: str
     ) -> None:
         super().__init__(upstream, nodes)
         self._user = user
-        self._context = context
+        self._tls = tls
         self._host = host
 
     def split(self, target: str) -> tuple[str, str, str]:
@@ -100,9 +105,16 @@ class Extension(Proxying):
         """Return the headers that identify the user."""
         return identity_of(self._user)
 
-    async def wrapped(self, pipe: Pipe) -> Pipe:
-        """Start TLS with our client certificate."""
-        return await tls_pipe.wrap(pipe, self._context, self._host)
+    @asynccontextmanager
+    async def connected(self) -> AsyncGenerator[Pipe, None]:
+        """Connect with our client certificate. Raises Unavailable."""
+        dial = partial(connected, self._upstream, self._nodes)
+        async with AsyncExitStack() as stack:
+            try:
+                pipe = await stack.enter_async_context(secured(dial, self._tls, self._host))
+            except (ssl.SSLError, Disconnected, TimeoutError) as error:
+                raise errors.Unavailable(f"error trying to reach service: {error}") from None
+            yield pipe
 
     async def fetch(self, path: str, method: str = "GET") -> bytes:
         """Send a request without a body and return the response body.
@@ -139,16 +151,12 @@ def identity_of(user: User) -> Fields:
     ]
 
 
-def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
-    """Build the TLS context from the APIService's CA bundle and our client certificate."""
-    bundle = spec.get("caBundle")
-    if spec.get("insecureSkipTLSVerify"):
-        context = insecure_context()
-    else:
-        context = client_context(ca_pem=base64.b64decode(bundle).decode() if bundle else "")
-    if tls is not None:
-        key_pairs.load(context, key_pair(tls.cert, tls.key).newest())
-    return context
+@lru_cache(maxsize=TLS_SETTINGS_MAX)
+def _tls(bundle: str, pair: tuple[bytes, bytes] | None, is_insecure: bool) -> PeerTls:
+    try:
+        return PeerTls(base64.b64decode(bundle), pair, is_insecure=is_insecure)
+    except ssl.SSLError as error:
+        raise errors.Unavailable(str(error)) from None
 
 
 def _status(code: int, body: bytes) -> Json:

@@ -109,15 +109,11 @@ class Proxying:
         """Return the headers that identify the user."""
         return []
 
-    async def wrapped(self, pipe: Pipe) -> Pipe:
-        """Wrap the pipe in TLS for an https upstream."""
-        return await tls_pipe.wrap(pipe) if self._upstream.scheme == proxying.HTTPS else pipe
-
     @asynccontextmanager
     async def connected(self) -> AsyncGenerator[Pipe, None]:
         """Connect to the upstream. Raises Unavailable."""
         async with connected(self._upstream, self._nodes) as pipe:
-            yield await self.wrapped(pipe)
+            yield await tls_pipe.wrap(pipe) if self._upstream.scheme == proxying.HTTPS else pipe
 
 
 async def _send_body(opening: Opening, pipe: Pipe) -> None:

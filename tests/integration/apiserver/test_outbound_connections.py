@@ -19,11 +19,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from pybernetes.cluster.pki import issuer as pki
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.component.rpc import channel as rpc_channel
 from pybernetes.component.rpc.transports import Pair
-from pybernetes.component.tls import TlsFiles, client_ssl_context
-from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.apiserver.backends.webhooks.client import Webhooks
 from pybernetes.services.nodeagent.core.images.references import parse
@@ -174,10 +173,8 @@ async def test_any_certificate_of_the_chain_may_be_the_trust_anchor(
 ) -> None:
     client_files = pki.issue(pki.make_ca(tmp_path), "client", [], [], tmp_path)
     ca = client_files.ca if anchor == "another" else chain / f"{anchor}.crt"
-    files = TlsFiles(ca, client_files.cert, client_files.key)
-    remote = Remote(
-        client_ssl_context(files) if has_certificate else client_context(ca_file=ca), 30
-    )
+    pair = client_files.cert.read_bytes(), client_files.key.read_bytes()
+    remote = Remote(PeerTls(ca.read_bytes(), pair if has_certificate else None), 30)
     expect_failure = pytest.raises(RemoteError, match="CERTIFICATE_VERIFY_FAILED")
     with expect_failure if anchor == "another" else nullcontext():
         try:

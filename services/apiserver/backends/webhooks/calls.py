@@ -16,6 +16,7 @@ from dataclasses import replace
 import orjson
 
 from pybernetes.component.clock import Clock
+from pybernetes.component.peer_tls import WRONG_USAGE, PeerTls
 from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json, Resource
@@ -132,8 +133,8 @@ class Calls:
                 upstream = Upstream(location.scheme, external_name, location.port)
             else:
                 upstream, is_external = self._ready_endpoint(service, location), False
-        context = _context(identity, bundle) if location.scheme == HTTPS else None
-        return ConnectionKey(upstream, is_external, location.host, context)
+        tls = _tls(identity, bundle) if location.scheme == HTTPS else None
+        return ConnectionKey(upstream, is_external, location.host, tls)
 
     def _service(self, location: WebhookEndpoint) -> Json:
         key = paths.key(SERVICES, location.namespace, location.service)
@@ -161,22 +162,19 @@ def _location(client_config: Json) -> WebhookEndpoint:
         raise Unavailable(str(error)) from None
 
 
-_contexts: BoundedCache[tuple[Identity, str], ssl.SSLContext] = BoundedCache(CONTEXTS_BYTES_MAX)
+_contexts: BoundedCache[tuple[Identity, str], PeerTls] = BoundedCache(CONTEXTS_BYTES_MAX)
 """Not memoized: connections are pooled by context, so a new one means new handshakes."""
 
 
-def _context(identity: Identity, bundle: str) -> ssl.SSLContext:
-    if (context := _contexts.get((identity, bundle))) is not None:
-        return context
-    # the PEM bundle may contain non-ASCII comments
-    certificates = base64.b64decode(bundle).decode("ascii", "ignore")
+def _tls(identity: Identity, bundle: str) -> PeerTls:
+    if (tls := _contexts.get((identity, bundle))) is not None:
+        return tls
     try:
-        context = identity.context(certificates)
-    except ssl.SSLError:
-        text = "unable to load root certificates: unable to parse bytes as PEM block"
-        raise Unavailable(text) from None
+        tls = identity.tls(base64.b64decode(bundle))
+    except ssl.SSLError as error:
+        raise Unavailable(str(error)) from None
     size = _CONTEXT_BYTES + _CONTEXT_BYTES_PER_CHAR * len(bundle)
-    return _contexts.put((identity, bundle), context, size)
+    return _contexts.put((identity, bundle), tls, size)
 
 
 @memoized
@@ -215,4 +213,6 @@ def _verify_message(error: ssl.SSLCertVerificationError) -> str:
     if error.verify_code in _HOSTNAME_MISMATCH:
         _, _, names = error.verify_message.partition("not valid for ")
         return f"certificate is not valid for {names.strip(chr(39) + '.')}"
+    if error.verify_code == WRONG_USAGE:
+        return "certificate specifies an incompatible key usage"
     return "certificate signed by unknown authority"

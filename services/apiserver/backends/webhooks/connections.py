@@ -1,14 +1,14 @@
 """A pool of keep-alive connections to webhooks."""
 
 import base64
-import ssl
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from urllib.parse import unquote
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.http_proxy import DEFAULT_PORTS, ProxyError, proxy_for, refusal
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.primitives.dataclass import dataclass
@@ -18,7 +18,7 @@ from pybernetes.transport.pipes import Pipe
 from ..agents import Nodes
 from ..direct import dialled
 from ..resolving import Upstream, connected
-from ..tls_pipe import TlsPipe
+from ..tls_pipe import TlsPipe, secured
 from ..upstream import Exchange
 
 RESPONSE_BYTES_MAX = 64 << 20
@@ -37,8 +37,8 @@ class ConnectionKey:
     is_external: bool
     """The host is outside the cluster and may be a DNS name."""
     server_name: str
-    context: ssl.SSLContext | None
-    """The TLS context; None for plain HTTP."""
+    tls: PeerTls | None
+    """None for plain HTTP."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,17 +129,16 @@ class Connections:
         return None
 
     async def _connect(self, destination: ConnectionKey) -> PooledConnection:
-        upstream = destination.upstream
-        async with AsyncExitStack() as stack:
+        upstream, tls = destination.upstream, destination.tls
+
+        def dial() -> AbstractAsyncContextManager[Pipe]:
             if destination.is_external:
-                pipe = await stack.enter_async_context(external(upstream))
-            else:
-                pipe = await stack.enter_async_context(connected(upstream, self._nodes))
-            if destination.context is not None:
-                secured = TlsPipe(pipe, destination.context, destination.server_name)
-                await secured.handshake()
-                pipe = secured
-            return PooledConnection(destination, pipe, stack.pop_all())
+                return external(upstream)
+            return connected(upstream, self._nodes)
+
+        stack = AsyncExitStack()
+        opening = dial() if tls is None else secured(dial, tls, destination.server_name)
+        return PooledConnection(destination, await stack.enter_async_context(opening), stack)
 
     async def _release(self, connection: PooledConnection) -> None:
         now_s = self._clock.monotonic_s()

@@ -1,9 +1,8 @@
 """TLS for outbound calls: our client credentials, and verification of the server."""
 
-import ssl
 from pathlib import Path
 
-from pybernetes.component.trust import client_context, insecure_context
+from pybernetes.component.peer_tls import PeerTls
 from pybernetes.primitives.dataclass import dataclass
 
 
@@ -18,10 +17,7 @@ class Identity:
     """Headers that identify the user."""
     skips_verification: bool = False
 
-    def context(self, bundle: str) -> ssl.SSLContext:
-        """Build the TLS context; `bundle` verifies the server. Raises OSError."""
-        context = insecure_context() if self.skips_verification else client_context(ca_pem=bundle)
-        if self.cert is not None:
-            context.load_cert_chain(self.cert, self.key)
-        context.set_alpn_protocols(["http/1.1"])  # no HTTP/2, so requests spread over endpoints
-        return context
+    def tls(self, bundle: bytes) -> PeerTls:
+        """`bundle` verifies the server. Raises OSError."""
+        pair = (self.cert.read_bytes(), self.key.read_bytes()) if self.cert and self.key else None
+        return PeerTls(bundle, pair, is_insecure=self.skips_verification)

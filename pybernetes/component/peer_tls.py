@@ -1,0 +1,98 @@
+"""TLS to servers that were written for Kubernetes: webhooks, aggregated APIs, OIDC, extenders.
+
+OpenSSL refuses certificates that Go accepts, such as one with its CA's subject, and `ssl` has no
+hook to overrule it. So after a refusal we connect once more, and verify the certificate ourselves
+before any request is sent. That cannot replace OpenSSL: `ssl` shows the server's intermediate CAs
+only from Python 3.13 on.
+"""
+
+import ssl
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, TypeVar
+
+from pybernetes.primitives.cached import cached_property
+from pybernetes.transport import key_pairs
+
+from .clock import SystemClock
+from .trust import client_context, insecure_context, trusting
+
+T = TypeVar("T")
+
+EXPIRED, UNKNOWN_ISSUER, WRONG_USAGE, WRONG_NAME = 10, 20, 26, 62
+"""OpenSSL's verify codes."""
+_ALPN: Final = ("http/1.1",)
+"""No HTTP/2, so requests spread over endpoints."""
+
+
+class PeerTls:
+    """The CAs that verify a server, and our client certificate for it."""
+
+    def __init__(
+        self,
+        ca_pem: bytes = b"",
+        key_pair: tuple[bytes, bytes] | None = None,
+        *,
+        is_insecure: bool = False,
+    ) -> None:
+        """Without `ca_pem`, the host's CAs are trusted. Raises OSError."""
+        self._key_pair = key_pair
+        self._bundle: Sequence[bytes] = ()
+        if is_insecure:
+            context = insecure_context()
+        elif ca_pem:
+            context, self._bundle = trusting(ca_pem)
+        else:
+            context = client_context()
+        self._openssl = self._preferred = self._prepared(context)
+
+    async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
+        """Call `attempt`, which opens a connection, with a context that accepts the server.
+
+        Raises what `attempt` raises.
+        """
+        first = self._preferred
+        try:
+            return await attempt(first)
+        except ssl.SSLCertVerificationError as error:
+            if not self._bundle:
+                raise
+            refusal = error
+        second = self._direct if first is self._openssl else self._openssl
+        try:
+            result = await attempt(second)
+        except ssl.SSLCertVerificationError as error:
+            ours, openssls = (error, refusal) if first is self._openssl else (refusal, error)
+            cause: Any = getattr(ours, "certificate_error", ours)  # aiohttp wraps it
+            raise (openssls if cause.verify_code == UNKNOWN_ISSUER else ours) from None
+        self._preferred = second
+        return result
+
+    @cached_property
+    def _direct(self) -> ssl.SSLContext:
+        from .server_certificates import verify  # cryptography is slow to import
+
+        bundle = self._bundle
+
+        class Connection(ssl.SSLObject):
+            def do_handshake(self) -> None:
+                super().do_handshake()
+                leaf, host = self.getpeercert(binary_form=True), self.server_hostname
+                verify(leaf or b"", bundle, host or "", SystemClock().now())
+
+        inner = self._prepared(insecure_context())
+        inner.sslobject_class = Connection
+
+        class Context(ssl.SSLContext):
+            """Trusts no CA, so that a library that bypasses `Connection` gets no connection."""
+
+            def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+                return inner.wrap_bio(*arguments, **options)
+
+        return Context(ssl.PROTOCOL_TLS_CLIENT)
+
+    def _prepared(self, context: ssl.SSLContext) -> ssl.SSLContext:
+        context.hostname_checks_common_name = False  # Go reads only subjectAltName
+        context.set_alpn_protocols(_ALPN)
+        if self._key_pair is not None:
+            key_pairs.load(context, self._key_pair)
+        return context

@@ -1,0 +1,135 @@
+"""Go's rules for a server certificate that is in a CA bundle, or signed directly by one of its CAs.
+
+Source: Go crypto/x509/verify.go.
+"""
+
+import ssl
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from datetime import datetime
+from ipaddress import ip_address
+from typing import Final, TypeVar
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.x509 import Certificate
+from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
+
+from .peer_tls import EXPIRED, UNKNOWN_ISSUER, WRONG_NAME, WRONG_USAGE
+
+E = TypeVar("E", bound=x509.ExtensionType)
+
+RSA_BITS_MIN: Final = 1024
+_SERVER_USAGES: Final = {
+    ExtendedKeyUsageOID.SERVER_AUTH,
+    ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
+}
+_MAY_BE_CRITICAL: Final = {
+    ExtensionOID.BASIC_CONSTRAINTS,
+    ExtensionOID.KEY_USAGE,
+    ExtensionOID.EXTENDED_KEY_USAGE,
+    ExtensionOID.SUBJECT_ALTERNATIVE_NAME,
+    ExtensionOID.CERTIFICATE_POLICIES,
+}
+_CONSTRAINTS: Final = {ExtensionOID.NAME_CONSTRAINTS, ExtensionOID.POLICY_CONSTRAINTS}
+"""Differs: only OpenSSL evaluates these, so a certificate that has one is refused here."""
+_MALFORMED: Final = (
+    *(ValueError, UnsupportedAlgorithm),
+    *(x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
+)
+
+
+def verify(der: bytes, bundle: Iterable[bytes], host: str, now: datetime) -> None:
+    """Raise SSLCertVerificationError unless a certificate is valid for a host.
+
+    `bundle` has the trusted certificates, each as PEM.
+    """
+    leaf = _parse(ssl.DER_cert_to_PEM_cert(der).encode())
+    if leaf is None:
+        raise _refusal(UNKNOWN_ISSUER, "unsupported certificate")
+    if not _is_current(leaf, now):
+        raise _refusal(EXPIRED, "certificate has expired or is not yet valid")
+    if not _has_name(leaf, host):
+        raise _refusal(WRONG_NAME, f"certificate is not valid for '{host}'.")
+    anchors = list(_anchors(leaf, bundle, now))
+    if not anchors:
+        raise _refusal(UNKNOWN_ISSUER, "certificate signed by unknown authority")
+    if not (_is_for_servers(leaf) and any(map(_is_for_servers, anchors))):
+        raise _refusal(WRONG_USAGE, "certificate specifies an incompatible key usage")
+
+
+def _parse(pem: bytes) -> Certificate | None:
+    """Return None for a certificate that is malformed or weak, or that we cannot evaluate."""
+    try:
+        certificate = x509.load_pem_x509_certificate(pem)
+        key, extensions = certificate.public_key(), certificate.extensions
+    except _MALFORMED:
+        return None
+    is_strong = isinstance(key, ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey) or (
+        isinstance(key, rsa.RSAPublicKey) and key.key_size >= RSA_BITS_MIN
+    )
+    is_unhandled = any(
+        each.oid in _CONSTRAINTS or (each.critical and each.oid not in _MAY_BE_CRITICAL)
+        for each in extensions
+    )
+    return certificate if is_strong and not is_unhandled else None
+
+
+def _anchors(leaf: Certificate, bundle: Iterable[bytes], now: datetime) -> Iterator[Certificate]:
+    for anchor in filter(None, map(_parse, bundle)):
+        if anchor == leaf or (
+            _is_ca(anchor) and _is_current(anchor, now) and _signed(anchor, leaf)
+        ):
+            yield anchor
+
+
+def _is_ca(certificate: Certificate) -> bool:
+    constraints = _extension(certificate, x509.BasicConstraints)
+    usage = _extension(certificate, x509.KeyUsage)
+    is_ca = constraints.ca if constraints else certificate.version is x509.Version.v1
+    return is_ca and (usage is None or usage.key_cert_sign)
+
+
+def _signed(ca: Certificate, leaf: Certificate) -> bool:
+    """Compare the issuer's name and check the signature. Key identifiers do not count."""
+    with suppress(InvalidSignature, TypeError, *_MALFORMED):
+        leaf.verify_directly_issued_by(ca)
+        return not isinstance(leaf.signature_hash_algorithm, hashes.SHA1 | hashes.MD5)
+    return False
+
+
+def _is_current(certificate: Certificate, now: datetime) -> bool:
+    return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
+
+
+def _is_for_servers(certificate: Certificate) -> bool:
+    usages = _extension(certificate, x509.ExtendedKeyUsage)
+    return not usages or not _SERVER_USAGES.isdisjoint(usages)
+
+
+def _has_name(certificate: Certificate, host: str) -> bool:
+    names = _extension(certificate, x509.SubjectAlternativeName)
+    if names is None:
+        return False
+    with suppress(ValueError):
+        return ip_address(host) in names.get_values_for_type(x509.IPAddress)
+    host = host.lower().removesuffix(".")
+    first, _, parent = host.partition(".")
+    wanted = {host, f"*.{parent}"} if first and parent else {host}
+    return any(
+        name.isascii() and name.lower() in wanted
+        for name in names.get_values_for_type(x509.DNSName)
+    )
+
+
+def _extension(certificate: Certificate, kind: type[E]) -> E | None:
+    values = (each.value for each in certificate.extensions)
+    return next((value for value in values if isinstance(value, kind)), None)
+
+
+def _refusal(code: int, text: str) -> ssl.SSLCertVerificationError:
+    error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, f"certificate verify failed: {text}")
+    error.verify_code, error.verify_message = code, text
+    return error
