@@ -24,7 +24,7 @@ from ..discovery import DiscoveredResource, GroupResource
 from .parts import ControllerContext
 
 ABSENT_MAX = 10_000
-"""The size of the cache of absent owner uids, which saves a request per dependent."""
+"""The size of the cache of absent owners, which saves a request per dependent."""
 
 WORKERS_MIN = 20
 """Minimum workers, since an owner may have thousands of dependents.
@@ -65,7 +65,7 @@ class GarbageCollector:
         self._unconfirmed: dict[Uid, None] = {}
         """Objects whose owners were found only by a live read."""
         context.discovery.add_handler(self._crds_changed.set)
-        self._absent: OrderedDict[Uid, None] = OrderedDict()
+        self._absent: OrderedDict[tuple[str, ...], None] = OrderedDict()
         self._progress = context.client.progress
         self._progress.add(self)
         self._controller = context.controller(
@@ -174,7 +174,7 @@ class GarbageCollector:
 
     def _cached_owner_state(self, item: Object, ref: OwnerReference) -> Owner | None:
         """Return an owner's state according to the caches; None if unknown."""
-        if ref.uid in self._absent:
+        if _owner_key(item, ref) in self._absent:
             return Owner.ABSENT
         owner = self._graph.get(ref.uid)
         if owner is None or owner.metadata.name != ref.name:
@@ -195,7 +195,12 @@ class GarbageCollector:
             owner = {}
         if owner.get("metadata", {}).get("uid") == ref.uid:
             return Owner.SOLID
-        self._absent[ref.uid] = None
+        self._absent[_owner_key(item, ref)] = None
         if len(self._absent) > ABSENT_MAX:
             self._absent.popitem(last=False)
         return Owner.ABSENT
+
+
+def _owner_key(item: Object, ref: OwnerReference) -> tuple[str, ...]:
+    """Return all that a lookup depends on: a wrong reference may have a live owner's UID."""
+    return item.metadata.namespace, ref.api_version, ref.kind, ref.name, ref.uid

@@ -59,6 +59,29 @@ def test_dependents_of_a_custom_resource_are_garbage_collected(namespaced: Pyb) 
     assert "notes" not in {item.metadata.name for item in namespaced.list(ConfigMap)}
 
 
+@pytest.mark.parametrize("wrong", [{}, {"name": "other"}], ids=str)
+def test_a_wrong_owner_reference_does_not_affect_other_dependents(
+    one_node: Cluster, namespaced: Pyb, wrong: dict[str, str]
+) -> None:
+    def config_map(name: str, *owners: Any) -> dict[str, Any]:
+        metadata = {"name": name, "ownerReferences": list(owners)}
+        return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
+
+    def names(pyb: Pyb) -> set[str]:
+        pyb.settle()
+        return {each.metadata.name for each in pyb.list(ConfigMap)} - {"kube-root-ca.crt"}
+
+    (owner,) = namespaced.apply(config_map("owner"))
+    uid = owner["metadata"]["uid"]
+    reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}
+    with one_node.namespace() as elsewhere:
+        place = namespaced if wrong else elsewhere
+        place.apply(config_map("copy", reference | wrong))
+        assert "copy" not in names(place)
+    namespaced.apply(config_map("child", reference))
+    assert names(namespaced) == {"owner", "child"}
+
+
 def test_namespace_deletion_deletes_custom_resources(one_node: Cluster, namespaced: Pyb) -> None:
     create_crd(namespaced, "lathes")
     with one_node.namespace() as pyb:
