@@ -11,15 +11,17 @@ from collections.abc import Container, Iterator, Sequence
 from dataclasses import field, replace
 from functools import partial
 
+import msgspec
 import orjson
 
-from pybernetes.api.core_v1 import Service
+from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.client.kinds import key_of
 from pybernetes.component.logs import get_logger
 from pybernetes.contracts import ingress_ports
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.rootless_network import port_on_host
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
@@ -75,6 +77,9 @@ class Publisher:
         self._owners: dict[str, _Owner] = {}
         self._claimants: dict[int, dict[str, tuple[str, str]]] = {}
         """For each port of the machine's address, the owners that request it, with their age."""
+        selector = f"{well_known.PROXY_NAME}={ingress_ports.CONTROLLER_NAME}"
+        self._endpoints = proxy.informers.of(Endpoints, label_selector=selector)
+        lookups.follow(self._endpoints, lookups.changed)
         self.server = GatewayServer(
             proxy.engine.network,
             proxy.informers.of(EndpointSlice),
@@ -135,6 +140,8 @@ class Publisher:
             metadata, numbers, None if self._machine else owner.on_host, hosts
         )
         self._writer.add(_service_key(metadata), partial(self._apply_service, owner, desired))
+        if endpoints := addresses.endpoints_for(service, ports, at_service):
+            self._set_endpoints(metadata["namespace"], metadata["name"], endpoints)
         address = ips[0] if ips else ""
         error = f"cannot write {subject}: {owner.error}" if owner.error else ""
         if self._machine:
@@ -156,6 +163,8 @@ class Publisher:
         if (owner := self._owners.pop(name, None)) is not None:
             self._machine_ports(name, owner, [])
             self.server.apply(name, ())
+            if owner.service is not None:
+                self._set_endpoints(*key_of(owner.service), None)
             self._save_urls()
 
     def clear_hosts(self, metadata: Json) -> None:
@@ -292,6 +301,21 @@ class Publisher:
             raise
         owner.applied = desired
         self._set_error(owner, "")
+
+    def _set_endpoints(self, namespace: str, name: str, desired: Endpoints | None) -> None:
+        """Write or delete a Service's Endpoints, which are mirrored to an EndpointSlice."""
+
+        async def write() -> None:
+            client, current = self._writer.client, self._endpoints.get(namespace, name)
+            if desired is None and current is not None:
+                await client.delete(Endpoints, name, namespace, uid=current.metadata.uid)
+            elif desired is not None and not addresses.has_endpoints(current, desired):
+                await client.apply(Endpoints, msgspec.to_builtins(desired), force=True)
+
+        key = ("Endpoints", namespace, name)
+        if desired is not None:
+            self._lookups.depend_on(key)
+        self._writer.add(key, write)
 
     def _set_error(self, owner: _Owner, error: str) -> None:
         if error != owner.error:

@@ -294,6 +294,14 @@ def test_gateway_api_follows_the_installation_and_removal_of_its_crds(shop: Pyb)
     assert get(port, "shop.localhost", ip=address) == get(local, "shop.localhost") == (200, "/")
     assert get(local, "foreign")[0] == 500
 
+    shop.delete("endpoints", "main-pybernetes")
+    shop.settle()
+    (subset,) = shop.get("endpoints", "main-pybernetes")["subsets"]
+    named_port = {"name": f"tcp-{port}", "port": port, "protocol": "TCP", "appProtocol": "http"}
+    assert subset["ports"] == [named_port]
+    assert get(port, "shop.localhost", ip=subset["addresses"][0]["ip"]) == (200, "/")
+    assert [named_port] in [each["ports"] for each in shop.list("endpointslices")]
+
     source = {"group": GROUP, "kind": "HTTPRoute", "namespace": shop.namespace}
     spec = {"from": [source], "to": [{"group": "", "kind": "Service"}]}
     grant = gateway_object("ReferenceGrant", "grant", **spec)
@@ -306,6 +314,7 @@ def test_gateway_api_follows_the_installation_and_removal_of_its_crds(shop: Pyb)
         assert route_reasons(shop, name) == (
             ["Accepted", "RefNotPermitted"] if name == "foreign" else []
         )
-    assert [each["metadata"]["name"] for each in shop.list("services")] == ["web"]
+    for kind in ("services", "endpoints"):
+        assert [each["metadata"]["name"] for each in shop.list(kind)] == ["web"]
     with pytest.raises(ConnectionRefusedError):
         get(port, "shop.localhost", ip=address)

@@ -187,6 +187,7 @@ def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
     assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "0\n"
 
 
+@pytest.mark.needs("kubectl")
 def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootless) -> None:
     rootless.pyb.apply(ingress("web", "", nginx={"force-ssl-redirect": "true"}))
     ready_ingress = rootless.pyb.wait(
@@ -201,6 +202,10 @@ def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootles
     client = (sys.executable, "-IS", "-c", program)
     assert rootless.pyb.exec("a", *client, f"http://{address}/") == f"https://{address}/\n"
     assert run(*client, f"http://{address}:64080/").strip() == f"https://{address}:64443/"
+    flags = ("get", "endpoints", "pybernetes-ingress", "--namespace=kube-system")
+    endpoint = "{.subsets[0].addresses[0].ip}:{.subsets[0].ports[?(@.appProtocol=='https')].port}"
+    url = f"https://{rootless.pyb.kubectl(*flags, f'-ojsonpath={endpoint}')}/"
+    assert rootless.pyb.exec("a", *client, url) == f"{url}\n"
 
 
 @pytest.mark.parametrize("is_missed", [False, True])

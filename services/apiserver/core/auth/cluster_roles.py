@@ -189,6 +189,7 @@ system:pybernetes-state-metrics
 system:pybernetes-gateway
   list,watch core namespaces,secrets
   create,patch,delete,publish core services
+  create,patch,delete core endpoints
   read apiextensions.k8s.io customresourcedefinitions
   list,watch networking.k8s.io ingressclasses,ingresses
   create networking.k8s.io ingressclasses

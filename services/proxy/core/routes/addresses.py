@@ -6,7 +6,8 @@ from dataclasses import field, replace
 from functools import partial
 from typing import Final
 
-from pybernetes.api.core_v1 import Service
+from pybernetes.api.core_v1 import EndpointAddress, EndpointPort, Endpoints, EndpointSubset, Service
+from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
 from pybernetes.contracts import ingress_ports
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
 from pybernetes.machinery import names, well_known
@@ -88,9 +89,55 @@ def service_for(
         "spec": {
             "type": "LoadBalancer",
             "allocateLoadBalancerNodePorts": False,
-            "ports": [{"name": f"tcp-{x}", "port": x, "protocol": "TCP"} for x in sorted(numbers)],
+            "ports": [
+                {"name": _port_name(x), "port": x, "protocol": "TCP"} for x in sorted(numbers)
+            ],
         },
     }
+
+
+def endpoints_for(
+    service: Service | None, ports: Iterable[Port], listening: Mapping[int, int]
+) -> Endpoints | None:
+    """Return the Endpoints of a Service: its ClusterIP, where the gateway itself listens.
+
+    Clients such as Knative probe them, and choose the port by its `appProtocol`.
+    """
+    if service is None or not (ips := addresses_of(service)):
+        return None
+    meta = service.metadata
+    owner = OwnerReference(api_version="v1", kind="Service", name=meta.name, uid=meta.uid)
+    endpoint_ports = tuple(
+        EndpointPort(
+            name=_port_name(each.number),
+            port=listening[each.number],
+            protocol="TCP",
+            app_protocol="https" if each.is_tls else "http",
+        )
+        for each in ports
+    )
+    return Endpoints(
+        metadata=ObjectMeta(
+            name=meta.name,
+            namespace=meta.namespace,
+            labels={well_known.PROXY_NAME: CONTROLLER_NAME},
+            owner_references=(owner,),
+        ),
+        subsets=(EndpointSubset(addresses=(EndpointAddress(ip=ips[-1]),), ports=endpoint_ports),),
+    )
+
+
+def has_endpoints(current: Endpoints | None, desired: Endpoints) -> bool:
+    """Return whether Endpoints match the desired ones from `endpoints_for`."""
+    return (
+        current is not None
+        and current.subsets == desired.subsets
+        and desired.metadata.owner_references[0] in current.metadata.owner_references
+    )
+
+
+def _port_name(number: int) -> str:
+    return f"tcp-{number}"
 
 
 def is_managed(service: Service) -> bool:
