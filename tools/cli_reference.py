@@ -32,8 +32,9 @@ variable before `pybernetes up`. A `LIST` is comma-separated; repeating its flag
 
 ## Selecting a cluster
 
-Without `--name` or `--data-dir`, a command uses the default cluster. If that does not exist, these
-commands use the local cluster of kubectl's current context, from `KUBECONFIG` or `~/.kube/config`:
+Without `--name` or `--data-dir`, a command uses the default cluster. If that does not exist, or is
+down while the other runs, these commands use the local cluster of kubectl's current context, from
+`KUBECONFIG` or `~/.kube/config`:
 {read_only}.
 They ignore a cluster outside `PYBERNETES_DATA_DIR`, if that is set. Other commands never guess.
 

@@ -118,20 +118,32 @@ def data_dir(arguments: argparse.Namespace) -> Path:
 
 
 def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
-    """Select kubectl's cluster if it is local, no flag selects one, and there is no default.
+    """Select kubectl's cluster if it is local, no flag selects one, and the default is not running.
 
-    Return whether it was selected.
+    A stopped default cluster yields only to a running one. Return whether it was selected.
     """
     flags = ("name", "data_dir", "kubeconfig", "context")
-    if any(getattr(arguments, each, "") for each in flags) or data_dirs.exists(data_dirs.home()):
+    if any(getattr(arguments, each, "") for each in flags) or _is_running(data_dirs.home()):
         return False
     from pybernetes.cluster import current
 
     spec = current.of_kubeconfig()
     if spec is None or not data_dirs.is_in_scope(spec.data_dir):
         return False
+    if data_dirs.exists(data_dirs.home()) and not _is_running(spec.data_dir):
+        return False
     arguments.data_dir = str(spec.data_dir)
     return True
+
+
+def _is_running(directory: Path) -> bool:
+    if run_dir.locked_by(directory / "run") is not None or run_dir.running_pids(directory / "run"):
+        return True
+    if not data_dirs.is_in_docker(directory):
+        return False
+    from pybernetes.operations.in_docker import container
+
+    return container.of(directory).is_running()
 
 
 def existing(arguments: argparse.Namespace) -> ClusterSpec:

@@ -59,9 +59,12 @@ def test_the_cluster_is_that_of_the_current_context(shop, setup, is_followed):
     assert result.stderr.startswith("Using" if is_followed else "pybernetes: there is no cluster")
 
 
-def test_the_default_cluster_takes_precedence(shop, tmp_path):
+def test_a_stopped_default_cluster_yields_only_to_a_running_one(shop, tmp_path):
     setup = f"HOME={tmp_path}; mkdir ~/.pybernetes; cp {shop.data_dir}/cluster.json ~/.pybernetes"
-    assert f"KUBECONFIG={tmp_path}/.pybernetes/" in shell(f"{setup}; pybernetes env").stdout
+    assert str(shop.kubeconfig) in shell(f"{setup}; pybernetes env").stdout
+    shop.down()
+    assert f"KUBECONFIG={tmp_path}/.pybernetes/" in shell(f"HOME={tmp_path} pybernetes env").stdout
+    shop.up()
 
 
 def test_logs_are_followed_while_a_hint_restarts_the_cluster(shop, tmp_path):
