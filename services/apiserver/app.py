@@ -51,9 +51,11 @@ from .controllers.crds import Definitions
 from .controllers.default_roles import DefaultRoles
 from .controllers.housekeeping import restarted_on_error
 from .controllers.service_addresses import ensure_addresses, ready_cidrs
+from .controllers.webhook_events import WebhookEvents
 from .core import strategies
 from .core.allocators import NodePorts
 from .core.served_resources import ServedResources
+from .core.webhooks.outcomes import Record
 from .http.documents import Documents, version_of
 from .http.handler import Handler
 from .http.health import Health
@@ -114,12 +116,15 @@ async def start(
     resources.push_async_callback(nodes.close)
     webhooks = Webhooks(caches.of, nodes, clock, rng)
     resources.push_async_callback(webhooks.close)
-    served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
     transactor = _transactor(config, etcd, caches, worker, clock, ids, rng)
-    hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
+    bare = Registry(transactor, clock, ids, None, emulation := optional.emulation(served))
+    bootstrap = _bootstrap(config, served, bare, caches, clock)
+    note = _webhook_events(config, bootstrap, clock, tasks)
+    served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted, note)
+    hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers, note)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry, bare = _registries(served, transactor, admission, clock, ids)
+    registry = Registry(transactor, clock, ids, admission, emulation)
     _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
@@ -129,7 +134,6 @@ async def start(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
     roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
-    bootstrap = _bootstrap(config, served, bare, caches, clock)
     addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidr)
     seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
     await (compacting_if_full(etcd, reader.forget, seed) if config.compacts else seed())
@@ -172,15 +176,13 @@ def _served(config: Config) -> ServedResources:
     return ServedResources(scheme, release, addons=config.addons)
 
 
-def _registries(
-    served: ServedResources, transactor: Transactor, admission: Chain, clock: Clock, ids: Ids
-) -> tuple[Registry, Registry]:
-    """Return the registry, and one without admission for the API server's own objects."""
-    emulation = optional.emulation(served)
-    return (
-        Registry(transactor, clock, ids, admission, emulation),
-        Registry(transactor, clock, ids, None, emulation),
-    )
+def _webhook_events(
+    config: Config, bootstrap: Bootstrap, clock: Clock, tasks: asyncio.TaskGroup
+) -> Record:
+    if not config.addons:  # envtest's clients expect only what Kubernetes writes
+        return lambda outcome: None
+    _supervise(tasks, "webhook-events", (events := WebhookEvents(bootstrap, clock)).run)
+    return events.record
 
 
 def _advertise(

@@ -18,6 +18,7 @@ from ..core.admission.matching import NAMESPACES as OF_NAMESPACES
 from ..core.admission.matching import RequestTarget, in_namespace, namespace_labels
 from ..core.webhooks import reviews
 from ..core.webhooks.hooks import Hook
+from ..core.webhooks.outcomes import Outcome
 from ..core.webhooks.reviews import Verdict
 from ..storage import paths
 from ..writing.admission_chain import Attributes
@@ -98,6 +99,7 @@ class WebhookCalls:
         started_s, code, is_rejected = clock.monotonic_s(), 0, True
         try:
             verdict = await self._send_review(invocation, attributes)
+            self._record(hook, attributes)
             if not verdict.is_allowed:
                 denial = reviews.refusal(hook.name, verdict.status)
                 code = denial.http_code
@@ -107,6 +109,7 @@ class WebhookCalls:
             return verdict
         except _CallError as failure:
             code, text = failure.code, f'failed calling webhook "{hook.name}": {failure}'
+            self._record(hook, attributes, str(failure))
             is_rejected = not hook.may_fail
             if is_rejected:
                 metrics.rejected(labels, "calling_webhook_error", code)
@@ -121,6 +124,11 @@ class WebhookCalls:
         finally:
             seconds = clock.monotonic_s() - started_s
             metrics.observe_call(labels, seconds, code, is_rejected=is_rejected)
+
+    def _record(self, hook: Hook, attributes: Attributes, error: str = "") -> None:
+        plural = f"{'mutating' if self._stage == ADMIT else 'validating'}webhookconfigurations"
+        request = attributes.resource.kind, attributes.namespace
+        self._settings.record(Outcome(plural, hook.configuration, hook.name, *request, error))
 
     async def _send_review(self, invocation: Invocation[Hook], attributes: Attributes) -> Verdict:
         hook = invocation.hook

@@ -10,6 +10,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..auth.authz import Authorizers
 from ..backends.webhooks.client import Webhooks
 from ..core.served_resources import ServedResources
+from ..core.webhooks.outcomes import Record
 from .summary import Objects
 from .webhook_metrics import WebhookMetrics
 
@@ -25,4 +26,5 @@ class WebhookSettings:
     ids: Ids
     authorizers: Callable[[], Authorizers]
     """Returns the authorizers for match conditions; available once the server is serving."""
+    record: Record
     metrics: WebhookMetrics = field(default_factory=WebhookMetrics)

@@ -147,8 +147,7 @@ class Bootstrap:
             for each in self._caches.of(resource_type.resource).select(prefix, Selection())
         }
         for name in filter(is_extra_slice, sorted(slice_names - set(map(trees.name_of, slices)))):
-            with skipped_on_error(f"endpointslices/{name}"):
-                await self._registry.delete_if_exists(resource_type, "default", name, {})
+            await self.delete(*_SLICES, "default", name)
 
     async def _create_default_class(self) -> None:
         """Create the default StorageClass, unless users already created one."""
@@ -199,6 +198,14 @@ class Bootstrap:
                 await self._registry.update(
                     resource_type, namespace, name, complete_object(resource_type, tree), _OPTIONS
                 )
+
+    async def delete(
+        self, group: str, version: str, plural: str, namespace: str, name: str
+    ) -> None:
+        """Delete an object if it exists."""
+        resource_type = self._resources.find(group, version, plural)
+        with skipped_on_error(f"{plural}/{name}"):
+            await self._registry.delete_if_exists(resource_type, namespace, name, {})
 
     def _service(self) -> Json:
         return {

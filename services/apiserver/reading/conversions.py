@@ -20,6 +20,7 @@ from ..core.custom.kind import CustomResource
 from ..core.custom.versions import RESPONSES_MAX, Unconverted
 from ..core.watching.entry import Entry
 from ..core.watching.unreadable import KEYS_SHOWN_MAX
+from ..core.webhooks.outcomes import Outcome, Record
 from ..core.writing import versions
 
 TIMEOUT_S: Final = 30.0
@@ -46,11 +47,13 @@ class Conversions:
         ids: Ids,
         tasks: asyncio.TaskGroup,
         report: Callable[[Resource, Sequence[str], str], None] = lambda resource, keys, why: None,
+        record: Record = lambda outcome: None,
     ) -> None:
         """`report` receives the keys of stored objects that failed conversion, and the reason."""
         self.report = report
         self._webhooks = webhooks
         self._ids = ids
+        self._record = record
         self.tasks = tasks
         """Runs conversions for watches, which cannot await."""
         self.in_flight: dict[tuple[Entry, str], asyncio.Event] = {}
@@ -58,6 +61,17 @@ class Conversions:
 
     async def convert(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
         """Convert objects of one CRD to one version with its webhook. Raises Unexplained."""
+        crd, first = missing[0].versions.crd_name, missing[0].obj
+        request = first["kind"], trees.text(first, "metadata.namespace")
+        outcome = Outcome("customresourcedefinitions", crd, "", *request)
+        try:
+            await self._call(missing, is_list=is_list)
+        except ApiError as error:
+            self._record(outcome._replace(error=error.message))
+            raise
+        self._record(outcome)
+
+    async def _call(self, missing: Sequence[Unconverted], *, is_list: bool) -> None:
         objects, target = missing[0].versions, missing[0].wanted
         first, webhook = missing[0].obj, trees.members(objects.conversion, "webhook")
         subject = f"{first['apiVersion']}, Kind={first['kind']}"

@@ -78,6 +78,7 @@ class Versions:
     def __init__(self, spec: Json, converter: WebhookConverter | None = None) -> None:
         """Takes ownership of the CRD's `spec`."""
         self.conversion: Mapping[str, Any] = spec.get("conversion") or {}
+        self.crd_name = f"{spec['names'].get('plural')}.{spec.get('group')}"
         self.list_kind: str = spec["names"].get("listKind") or ""
         self._converter = converter
         self._schemas: dict[str, Json] = {
