@@ -1,14 +1,38 @@
 """Finds the objects of any kind that have a name."""
 
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import ClassVar, Final, cast
+
+import msgspec
+
+from pybernetes.api.core_v1 import ConfigMap, PersistentVolumeClaim, Secret, Service, ServiceAccount
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.client.kinds import Kind
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
-from .core.findings import Ref, resource_name
-from .core.inquiry import pluralize
+from .core.findings import Finding, Ref, resource_name
+from .core.inquiry import abbreviate, pluralize
 from .core.snapshot import BY_RESOURCE
 from .evidence import FORBIDDEN, Gap
 from .reading import run_concurrently
+
+NAMESAKES_MAX: Final = 20
+"""How many missing objects are looked for in other namespaces; each costs a request."""
+_REFERENCED: Final = {
+    f"{each.resource.kind}NotFound": each.resource
+    for each in (ConfigMap, PersistentVolumeClaim, Secret, Service, ServiceAccount)
+}
+
+
+class _Metadata(msgspec.Struct, frozen=True):
+    """Keeps the API server from sending more, such as a Secret's data."""
+
+    metadata_only: ClassVar[bool] = True
+    metadata: ObjectMeta = ObjectMeta()
 
 
 async def get(client: ObjectsClient, resource: Resource, name: str, namespace: str) -> Json:
@@ -48,3 +72,41 @@ async def find(
     if forbidden:
         gaps.append(Gap(f"that name in {pluralize(len(forbidden), 'kind')}", FORBIDDEN))
     return dict(sorted(objects.items())), sorted(gaps)
+
+
+async def namespaces_with(
+    client: ObjectsClient, name: str, resources: Iterable[Resource] | None = None
+) -> list[str]:
+    """Return the namespaces with an object of this name, by default of any kind.
+
+    This is only for hints, so a resource that cannot be listed is skipped.
+    """
+    found: set[str] = set()
+
+    async def search(resource: Resource) -> None:
+        kind = msgspec.defstruct("Named", [], bases=(_Metadata,), namespace={"resource": resource})
+        with suppress(errors.ApiError):
+            page = await client.list(
+                cast("type[Kind]", kind), field_selector=f"metadata.name={name}"
+            )
+            found.update(each.metadata.namespace for each in page.items)
+
+    if resources is None:
+        resources = (x.resource for x in await client.api_resources() if "watch" in x.verbs)
+    await run_concurrently(search(each) for each in resources if each.namespaced)
+    return sorted(found)
+
+
+async def with_namesakes(client: ObjectsClient, findings: Sequence[Finding]) -> list[Finding]:
+    """Add to each finding about a missing object the other namespaces that have its name."""
+    result = list(findings)
+    missing = [(index, each) for index, each in enumerate(findings) if each.reason in _REFERENCED]
+    for index, finding in missing[:NAMESAKES_MAX]:
+        root, resource = finding.chain[-1], _REFERENCED[finding.reason]
+        if root.kind != resource.kind:
+            continue
+        if others := {*await namespaces_with(client, root.name, [resource])} - {root.namespace}:
+            text = f"{root.title} exists in namespace {abbreviate(others)}"
+            text += f", but is needed in {root.namespace}."
+            result[index] = replace(finding, evidence=(*finding.evidence, text))
+    return result

@@ -17,8 +17,9 @@ from .core import diagnose, findings
 from .core.findings import Finding, Ref
 from .core.snapshot import BY_RESOURCE
 from .evidence import Addresses, Gap
-from .lookup import get
+from .lookup import get, with_namesakes
 from .reading import Reader
+from .webhooks import read_failures
 
 
 class Report(NamedTuple):
@@ -38,9 +39,9 @@ async def of_cluster(connection: Connection, addresses: Addresses, namespace: st
         with suppress(errors.Forbidden):
             await connection.client.get(Namespace, namespace)  # raises NotFound
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
+    snapshot.webhook_failures = await read_failures(connection.client)
     findings = diagnose.everything(snapshot, cluster_clock().now(), namespace)
-    findings, unread_logs = await evidence.with_logs(connection.rest, findings)
-    return Report(findings, gaps + unread_logs)
+    return await _with_evidence(connection, findings, gaps)
 
 
 async def of_object(
@@ -65,7 +66,15 @@ async def of_objects(
     gaps = reader.gaps()
     if scope := max(x.name if x.resource == "namespaces" else x.namespace for x in objects):
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
+    snapshot.webhook_failures = await read_failures(connection.client)
     findings = diagnose.explain_all(snapshot, objects, cluster_clock().now())
+    return await _with_evidence(connection, findings, gaps)
+
+
+async def _with_evidence(
+    connection: Connection, findings: list[Finding], gaps: list[Gap]
+) -> Report:
+    findings = await with_namesakes(connection.client, findings)
     findings, unread_logs = await evidence.with_logs(connection.rest, findings)
     return Report(findings, gaps + unread_logs)
 

@@ -18,6 +18,7 @@ from pybernetes.cluster.current import is_same_cluster, local_cluster
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
 from pybernetes.diagnosis import evidence, lookup, report
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, reworded, to_json
+from pybernetes.diagnosis.core.inquiry import abbreviate
 from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
@@ -180,7 +181,8 @@ class _Reporter:
             objects, gaps = await lookup.find(client, name, namespace)
             if objects:
                 return objects, gaps
-            text = printable(f'"{name}" not found in namespace {namespace} or at cluster scope')
+            text = f'"{name}" not found in namespace {namespace} or at cluster scope'
+            text = printable(text + _elsewhere(await lookup.namespaces_with(client, name)))
             raise ClusterError("\n".join([text, *report.blocks(Report([], gaps))]))
         resource = (
             Pod.resource if kind == "pods" else await self._connection.resources.resolve(kind)
@@ -189,7 +191,9 @@ class _Reporter:
         try:
             return {ref: await lookup.get(client, resource, name, namespace)}, []
         except errors.NotFound as error:
-            raise _not_found(ref) from error
+            where = f" in namespace {ref.namespace}" if ref.namespace else ""
+            where += _elsewhere(await lookup.namespaces_with(client, name, [resource]))
+            raise ClusterError(printable(f'{ref.resource} "{name}" not found{where}')) from error
 
     async def _with_machines(self, diagnosis: Report, node: Ref | None = None) -> Report:
         findings, gaps = await _of_machines(self._spec)
@@ -251,6 +255,7 @@ def _kubectl(arguments: argparse.Namespace, spec: ClusterSpec | None) -> list[st
     return pasting.kubectl_for(spec) if spec and not flags else ["kubectl", *flags]
 
 
-def _not_found(ref: Ref) -> ClusterError:
-    where = f" in namespace {ref.namespace}" if ref.namespace else ""
-    return ClusterError(printable(f'{ref.resource} "{ref.name}" not found{where}'))
+def _elsewhere(namespaces: list[str]) -> str:
+    if not namespaces:
+        return ""
+    return f"; it exists in namespace {abbreviate(namespaces)}: add `-n {namespaces[0]}`"

@@ -8,7 +8,7 @@ from pybernetes.api.admissionregistration_v1 import ValidatingAdmissionPolicy
 from pybernetes.api.core_v1 import ResourceQuota, ServiceAccount
 from pybernetes.api.scheduling_v1 import PriorityClass
 
-from . import changes
+from . import changes, webhooks
 from .findings import Ref, command, kubectl
 from .inquiry import APPLY_GRACE, Cause, Inquiry
 from .snapshot import controller_reference
@@ -50,7 +50,7 @@ def refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> C
             "WebhookDenied", summary, change("Change the pod template to satisfy the webhook")
         )
     if match := _UNREACHABLE.search(message):
-        summary = f'Admission webhook "{match[1]}" cannot be called, so no pod is created.'
+        summary = webhooks.summary_for(match[1])
         step = f"Repair the webhook's server, or remove its configuration: {_WEBHOOKS}"
         return cause("WebhookUnreachable", summary, step)._replace(is_shared=True)
     if match := _POLICY.search(message):

@@ -1,6 +1,7 @@
 """Containers that cannot start, and those that keep exiting."""
 
 import re
+import shlex
 import signal
 from datetime import timedelta
 from typing import Final
@@ -32,7 +33,7 @@ LOOP_RUN_MAX: Final = timedelta(minutes=10)
 SIGNAL_EXIT_CODE: Final = 128
 """The exit code is this plus the signal number."""
 
-_PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+_PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName")
 _START_REASONS: Final = ("StartError", "ContainerCannotRun")
 _MISSING_OBJECT: Final = re.compile(r'\b(configmap|secret)s? "([^"]+)" not found')
 _MISSING_KEY: Final = re.compile(r"couldn't find key (\S+) in (ConfigMap|Secret) [^/]+/(\S+)")
@@ -41,6 +42,8 @@ _BACK_OFF: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: '
 _LOGIN_EVENTS: Final = ("FailedToRetrieveImagePullSecret", "FailedToRetrieveDockerLogin")
 _RATE_LIMIT: Final = re.compile(r"toomanyrequests|too many requests", re.IGNORECASE)
 _NO_IMAGES: Final = re.compile(r"no image provides a command|this node does not use images")
+_RUNS_AS_ROOT: Final = re.compile(r"has runAsNonRoot and image|runAsUser breaks non-root policy")
+_NO_PROGRAM: Final = re.compile(r"no such file|executable file not found", re.IGNORECASE)
 _EXIT_CODES: Final = {126: "the command is not executable", 127: "a command was not found"}
 _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in signal.Signals}
 
@@ -165,6 +168,12 @@ def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
 def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Cause:
     pod, ref = run.pod, Ref.of(run.pod)
     due = created(pod) + APPLY_GRACE
+    if reason == "ErrImageNeverPull":
+        image = run.container.image
+        summary = f'Image "{image}" is not loaded, and its imagePullPolicy is Never.'
+        load = shlex.join(("pybernetes", "load", *["--"] * image.startswith("-"), image))
+        step = f"Load it from a file, or from Docker: {load}"
+        return Cause(reason, summary, (ref,), [message], step, due=due)
     if reason in _PULL_REASONS:
         secrets = inquiry.warnings(pod, *_LOGIN_EVENTS)[:1]
         evidence = [_BACK_OFF.sub("", message), *map(message_of, secrets)]
@@ -185,11 +194,24 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         step = f"Check the volume and its source: {kubectl('describe', ref)}"
         summary = f"{inquiry.subject(pod)} cannot mount a volume."
         return Cause("FailedMount", summary, (ref,), [message], step, due=due)
-    subject = "command" if reason == "RunContainerError" else "settings"
-    step = changes.step(inquiry, pod, f"Correct the container's {subject}")
+    step = changes.step(inquiry, pod, _start_advice(run, reason, message))
     if _NO_IMAGES.search(message):
         step = f"Run pods on their images: {host_restrictions.USE_FULL}"
     return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
+
+
+def _start_advice(run: Run, reason: str, message: str) -> str:
+    if _RUNS_AS_ROOT.search(message):
+        return "Set securityContext.runAsUser to a numeric user ID other than 0"
+    if reason != "RunContainerError":
+        return "Correct the container's settings"
+    program = next(iter(run.container.command or run.container.args), "")
+    if len(program.split()) > 1 and _NO_PROGRAM.search(message):
+        return (
+            f'No shell splits "{program}", so all of it is taken as the name of the program.'
+            " Make each word an item of the list, or start the list with sh and -c"
+        )
+    return "Correct the container's command"
 
 
 def _out_of_memory(inquiry: Inquiry, run: Run) -> Cause:

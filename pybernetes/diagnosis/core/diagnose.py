@@ -37,6 +37,7 @@ from . import (
     services,
     storage,
     warning_events,
+    webhooks,
     workloads,
 )
 from .findings import ERROR, WARNING, Finding, Ref
@@ -82,6 +83,7 @@ def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[F
     causes += (
         item for item in other.sync_errors(inquiry) if namespace in ("", item.chain[0].namespace)
     )
+    causes += webhooks.check(inquiry, namespace)
     located = [
         _LocatedCause(each, (), frozenset())
         if each.is_contained
@@ -127,7 +129,11 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
 def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> list[Finding]:
     """Like `explain`, for an object of a kind outside `KINDS`; its metadata is enough."""
     inquiry = Inquiry(snapshot, now, is_explaining=True)
-    located = [_LocatedCause(item, (), frozenset()) for item in other.check(inquiry, ref, obj)]
+    causes = [*other.check(inquiry, ref, obj)]
+    causes += (
+        x if x.chain[0] == ref else x.through(ref) for x in webhooks.check(inquiry, about=ref)
+    )
+    located = [_LocatedCause(item, (), frozenset()) for item in causes]
     below: dict[Ref, Path] = {}
     for dependent in snapshot.dependents_of(obj.get("metadata", {}).get("uid", "")):
         below |= paths.below(inquiry, dependent)

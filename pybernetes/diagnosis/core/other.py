@@ -8,16 +8,26 @@ import msgspec
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Service
 from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.contracts import webhook_events
 from pybernetes.machinery.resource import Json
 
 from . import deletion
 from .findings import WARNING, Ref, kubectl
-from .inquiry import NAMES_SHOWN, Cause, Inquiry, last_seen, message_of
+from .inquiry import NAMES_SHOWN, Cause, Inquiry, last_seen, message_of, waiting
 from .snapshot import KINDS
 
 EVENT_RECENCY: Final = timedelta(minutes=5)
 SYNC_ERROR_RECENCY: Final = timedelta(minutes=5)
-_GOOD_CONDITIONS: Final = ("Ready", "Available", "Accepted", "Programmed", "Established")
+_SUCCEEDED: Final = "Succeeded"
+"""The condition of an object that runs once, such as a TaskRun; it is Unknown while that runs."""
+_GOOD_CONDITIONS: Final = (
+    "Ready",
+    "Available",
+    "Accepted",
+    "Programmed",
+    "Established",
+    _SUCCEEDED,
+)
 _BY_CONTROLLER: Final[dict[str, type[Any]]] = {
     **{each.resource.kind.lower(): each for each in KINDS},
     **dict.fromkeys(("endpoints", "endpointslice"), Service),
@@ -36,6 +46,7 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
         each
         for each in sorted(inquiry.snapshot.events_of(ref), key=last_seen, reverse=True)
         if each.type == "Warning"
+        and each.reason != webhook_events.REASON
         and each.involved_object.uid in ("", meta.uid)
         and last_seen(each) >= inquiry.now - EVENT_RECENCY
     ][:NAMES_SHOWN]
@@ -45,7 +56,10 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
         summary = f"Condition {each['type']} of {ref.title} is {each.get('status')}."
         messages = [str(each["message"])] if each.get("message") else []
         reason = str(each.get("reason") or f"Not{each['type']}")
-        yield Cause(reason, summary, (ref,), [*messages, *evidence], step)
+        if each["type"] == _SUCCEEDED and each.get("status") != "False":
+            yield waiting(ref, f"{ref.title} is still running.", [*messages, *evidence], step)
+        else:
+            yield Cause(reason, summary, (ref,), [*messages, *evidence], step)
     if events and not conditions:
         summary = f"{ref.title} has recent Warning events."
         yield Cause(events[0].reason, summary, (ref,), evidence, step, WARNING)

@@ -9,7 +9,7 @@ from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
 
-from . import changes, containers, nodes, probes, storage
+from . import changes, containers, node_fit, nodes, probes, storage
 from .findings import WARNING, LogRequest, Ref, kubectl
 from .inquiry import (
     APPLY_GRACE,
@@ -138,17 +138,24 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
     is_making_room = pod.status.nominated_node_name or inquiry.top(pod) in _shrinking(inquiry)
     due = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
     summary = f"{subject} cannot be scheduled: {reasons}."
-    step = _scheduling_step(inquiry, pod, reasons)
+    sizes, advice = node_fit.sizes(inquiry, pod, reasons)
+    step = changes.step(inquiry, pod, advice) if advice else _scheduling_step(inquiry, pod, reasons)
     refusals = [message_of(each) for each in inquiry.warnings(pod, NOT_TRIGGERED)[:1]]
-    return Cause("Unschedulable", summary, (ref,), [message, *refusals], step, due=due)
+    return Cause("Unschedulable", summary, (ref,), [message, *sizes, *refusals], step, due=due)
 
 
 def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> str:
     all_nodes = inquiry.snapshot.list(Node)
     if "node affinity/selector" in reasons and (labels := _absent_labels(inquiry, pod)):
-        label = kubectl("label", min(map(Ref.of, all_nodes)), *labels)
-        advice = "Correct the pod's nodeSelector or affinity, or label a node"
-        return f"No node has a label that the pod needs. {advice}: {label}"
+        advice = (
+            "No node has a label that the pod needs. Correct the pod's nodeSelector or affinity"
+        )
+        if node := node_fit.node_to_label(inquiry, pod, labels):
+            label = kubectl("label", node, *map("=".join, labels.items()))
+            return f"{advice}, or label a node: {label}"
+        return changes.step(
+            inquiry, pod, f"{advice}; with the label, no node would accept it either"
+        )
     if advice := next((step for word, step in _SCHEDULING_STEPS if word in reasons), ""):
         return changes.step(inquiry, pod, advice)
     cordoned = inquiry.once(
@@ -159,8 +166,8 @@ def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> str:
     return "Check the nodes: kubectl describe nodes"
 
 
-def _absent_labels(inquiry: Inquiry, pod: Pod) -> list[str]:
-    """Return, as `key=value`, the labels that a pod requires and whose key no node has."""
+def _absent_labels(inquiry: Inquiry, pod: Pod) -> dict[str, str]:
+    """Return the labels that a pod requires and whose key no node has."""
     all_nodes = inquiry.snapshot.list(Node) if inquiry.snapshot.has_read(Node) else ()
     keys = inquiry.once("node labels", lambda: {x for n in all_nodes for x in n.metadata.labels})
     wanted = dict(pod.spec.node_selector)
@@ -170,7 +177,7 @@ def _absent_labels(inquiry: Inquiry, pod: Pod) -> list[str]:
         for each in term.match_expressions:
             if each.operator in ("In", "Exists"):
                 wanted.setdefault(each.key, next(iter(each.values), ""))
-    return [f"{key}={value}" for key, value in sorted(wanted.items()) if keys and key not in keys]
+    return {key: value for key, value in sorted(wanted.items()) if keys and key not in keys}
 
 
 def _reasons(message: str) -> str:

@@ -21,6 +21,7 @@ from pybernetes.api.core_v1 import (
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
 from pybernetes.services.proxy.core.routes.references import TlsSecret
 
@@ -56,7 +57,7 @@ KINDS: Final[tuple[type[Any], ...]] = (
 )
 """The kinds that the rules read, besides those of the Gateway API.
 
-Secrets and ConfigMaps are never listed: a missing one shows in the pod's status.
+Secrets and ConfigMaps are not among them: a missing one shows in the pod's status.
 """
 FIELD_SELECTORS: Final[Mapping[type[Any], str]] = {Event: "type=Warning"}
 """Field selectors that limit these kinds to the objects that the rules need."""
@@ -94,6 +95,16 @@ class SecretContent(NamedTuple):
     """None if the Secret does not exist."""
 
 
+class WebhookFailure(NamedTuple):
+    """The API server's event about a webhook's last call."""
+
+    event: Event
+    configuration: Json
+    """The webhook configuration or CRD; empty if the caller may not read it."""
+    pods: Sequence[Pod] = ()
+    """The pods of the webhook's Service."""
+
+
 class Snapshot:
     """The objects that the caller has read.
 
@@ -105,6 +116,7 @@ class Snapshot:
         """Optional proxy route reports, keyed by the Service's `namespace/name`."""
         self.sync_errors: Sequence[SyncError] = ()
         """Optional sync errors reported by the controllers."""
+        self.webhook_failures: Sequence[WebhookFailure] = ()
         self.secrets: Mapping[tuple[str, str], SecretContent] = {}
         """The Secrets of Ingresses that have been read."""
         self.unread_secrets: Collection[tuple[str, str]] = set()
