@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery.resource import Json
 
 from .http_proxy import proxy_middleware
@@ -50,19 +51,20 @@ class Remote:
         self._server_name = server_name
         self._session: aiohttp.ClientSession | None = None
 
-    async def get(self, url: str) -> Json:
-        """GET a URL and return its JSON object. Raises RemoteError."""
-        return _object(url, await self._request("GET", url, None))
+    async def get(self, url: str, shape: Mapping[str, Any]) -> Json:
+        """GET a JSON object, and read it as encoding/json would. Raises RemoteError."""
+        raw = await self._request("GET", url, None)
+        try:
+            document: Json = unmarshal(orjson.loads(raw), shape, folds_case=True)
+        except ValueError as error:
+            raise RemoteError(f"{url}: invalid response: {error}") from None
+        return document
 
     async def download(self, url: str, headers: Mapping[str, str]) -> bytes:
         """GET a URL and return the raw body. Raises RemoteError."""
         return await self._request("GET", url, None, headers)
 
-    async def post(self, url: str, body: Any) -> Json:
-        """POST JSON and return the response's JSON object. Raises RemoteError."""
-        return _object(url, await self.post_raw(url, body))
-
-    async def post_raw(self, url: str, body: Any) -> bytes:
+    async def post(self, url: str, body: Any) -> bytes:
         """POST JSON and return the raw response body. Raises RemoteError."""
         return await self.send(url, orjson.dumps(body))
 
@@ -119,13 +121,3 @@ async def _read(url: str, content: "aiohttp.StreamReader") -> bytes:
         if len(raw) > RESPONSE_BYTES_MAX:
             raise RemoteError(f"{url}: the response has more than {RESPONSE_BYTES_MAX} bytes")
     return bytes(raw)
-
-
-def _object(url: str, raw: bytes) -> Json:
-    try:
-        document = orjson.loads(raw)
-    except ValueError as error:
-        raise RemoteError(f"{url}: the response is not JSON: {error}") from None
-    if not isinstance(document, dict):
-        raise RemoteError(f"{url}: the response is not a JSON object")
-    return document

@@ -47,7 +47,7 @@ class _ExtenderClient:
         url = f"{self.settings.url_prefix.rstrip('/')}/{verb}"
         try:
             return parse(orjson.loads(await self.remote.send(url, msgspec.json.encode(request))))
-        except (RemoteError, ValueError, KeyError, TypeError, AttributeError) as error:
+        except (RemoteError, ValueError) as error:
             raise ExtenderError(f'extender "{url}": {error}') from error
 
 
@@ -132,14 +132,9 @@ class Extenders:
             "Node": node,
         }
 
-        def parse(response: Any) -> bool:
-            if error := {key.lower(): value for key, value in response.items()}.get("error"):
-                raise ValueError(error)
-            return True
-
         for each in self._interested(pod):
             verb = each.settings.bind_verb
-            if verb and await self._call_or_default(each, verb, request, parse, False):
+            if verb and await self._call_or_default(each, verb, request, core.is_bound, False):
                 return True
         return False
 

@@ -3,9 +3,8 @@
 Source: Kubernetes plugin/pkg/admission/imagepolicy.
 """
 
-import asyncio
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import orjson
 
@@ -16,12 +15,11 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache
 
 from ..auth.kubeconfig import webhook
+from ..auth.webhook_reviews import send_review
 from ..core import request_notes, trees
 from ..writing.admission_chain import Attributes
 
 TIMEOUT_S: Final = 30.0
-TRIES: Final = 5
-BACKOFF_FACTOR: Final = 1.5
 _ANNOTATION_PREFIX: Final = "imagepolicywebhook.image-policy.k8s.io/"
 _LIMITS: Final = {
     "allowTTL": (1.0, 1, 30 * 60, 300.0),
@@ -84,29 +82,20 @@ class ImagePolicyWebhook:
         expires_s, status = self._cache.get(key, (0.0, {}))
         if now_s < expires_s:
             return status
-        status = trees.members(await self._call(spec), "status")
+        status = await self._call(spec)
         is_allowed = status.get("allowed") is True
         self._cache.put(key, (now_s + (self._allow_s if is_allowed else self._deny_s), status))
         return status
 
     async def _call(self, spec: Json) -> Json:
-        review: Any = {
+        review = {
             "kind": "ImageReview",
             "apiVersion": "imagepolicy.k8s.io/v1alpha1",
             "metadata": {"creationTimestamp": None},
             "spec": spec,
             "status": {"allowed": False},
         }
-        wait_s = self._backoff_s
-        for _ in range(TRIES - 1):
-            try:
-                return await self._remote.post(self._url, review)
-            except RemoteError as error:
-                if 0 < error.status < 500 and error.status != 429:
-                    raise
-            await asyncio.sleep(wait_s)
-            wait_s *= BACKOFF_FACTOR
-        return await self._remote.post(self._url, review)
+        return await send_review(self._remote, self._url, review, self._backoff_s)
 
 
 def _seconds(config: Json, key: str) -> float:

@@ -4,20 +4,23 @@ Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/o
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from typing import Any, Final
+
+import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.machinery.resource import Json
 
 from ..core.auth.jwt_settings import Issuer
-from ..core.auth.jwt_users import groups_source, user_of
+from ..core.auth.jwt_users import check_standard_claims, groups_source, user_of
 from .authn import Identified, User, with_implied_group
 from .tokens import issuer_of
 
@@ -29,12 +32,15 @@ TIMEOUT_S: Final = 30.0
 REFETCH_INTERVAL_S: Final = 1.0
 """Minimum interval between key fetches from an issuer that is down or lacks a key."""
 CLAIM_ISSUERS_MAX: Final = 100
+_PROVIDER: Final = {"issuer": str, "jwks_uri": str, "id_token_signing_alg_values_supported": [str]}
+_KEY_SET: Final = {"keys": [object]}
+_KEY: Final = dict.fromkeys(("kty", "kid", "alg", "use", "crv", "n", "e", "x", "y"), str)
 
 log = get_logger("openid")
 
 
 class _Keys:
-    """An issuer's public keys by key ID."""
+    """An issuer's public keys."""
 
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
         self._issuer = issuer
@@ -42,7 +48,7 @@ class _Keys:
         self.remote = Remote(
             PeerTls(issuer.authority.encode()) if issuer.authority else None, TIMEOUT_S
         )
-        self._by_id: Mapping[str, Any] = {}
+        self._keys: Sequence[Any] = ()
         self._fetched_s = float("-inf")
         self._lock = asyncio.Lock()
 
@@ -51,13 +57,13 @@ class _Keys:
 
         An issuer may replace a key and keep its ID, or use no IDs. Raises RemoteError.
         """
-        cached = self._by_id
+        cached = self._keys
         for key in self._matching(name):
             yield key
         async with self._lock:
-            if self._by_id is cached:
+            if self._keys is cached:
                 await self._fetch()
-        if self._by_id is not cached:
+        if self._keys is not cached:
             for key in self._matching(name):
                 yield key
 
@@ -65,10 +71,8 @@ class _Keys:
         await self.remote.close()
 
     def _matching(self, name: str) -> list[Any]:
-        """Return the key with an ID, or all keys for a token without a key ID."""
-        if name:
-            return [self._by_id[name]] if name in self._by_id else []
-        return list(self._by_id.values())
+        """Return the keys with an ID, or all keys for a token without a key ID."""
+        return [key for key in self._keys if not name or key.key_id == name]
 
     async def _fetch(self) -> None:
         import jwt
@@ -78,22 +82,24 @@ class _Keys:
             return
         self._fetched_s = now_s
         url = self._issuer.discovery_url or self._issuer.url.rstrip("/") + DISCOVERY
-        discovery = await self.remote.get(url)
+        discovery = await self.remote.get(url, _PROVIDER)
         if discovery.get("issuer") != self._issuer.url:
             raise RemoteError(
                 "oidc: issuer did not match the issuer returned by provider, "
                 f'expected "{self._issuer.url}" got "{discovery.get("issuer")}"'
             )
-        if not isinstance(discovery.get("jwks_uri"), str):
+        if not discovery.get("jwks_uri"):
             raise RemoteError("provider did not return JWKS URL")
-        jwks = (await self.remote.get(discovery["jwks_uri"])).get("keys")
-        parsed_keys = {}
-        for index, each in enumerate(jwks if isinstance(jwks, list) else ()):
+        jwks = (await self.remote.get(discovery["jwks_uri"], _KEY_SET)).get("keys", ())
+        parsed_keys = []
+        for each in jwks:
             try:
-                parsed_keys[str(each.get("kid") or index)] = jwt.PyJWK(each)
-            except (jwt.PyJWTError, AttributeError) as error:
+                fields = unmarshal(each, _KEY)
+                fields.pop("alg", None)  # Kubernetes takes the algorithm from the token
+                parsed_keys.append(jwt.PyJWK(fields))
+            except (jwt.PyJWTError, KeyError, ValueError) as error:
                 log.info("ignoring a JWKS key", issuer=self._issuer.url, why=str(error))
-        self._by_id = parsed_keys
+        self._keys = parsed_keys
 
 
 class OpenIdTokens:
@@ -168,51 +174,25 @@ class OpenIdTokens:
         """Verify a token and return its claims. Raises ValueError, RemoteError."""
         import jwt
 
-        options: Any = {
-            "verify_iat": False,  # times are checked below, with our clock
-            "verify_exp": False,
-            "verify_nbf": False,
-            "verify_sub": False,
-            "verify_jti": False,
-            "require": ["exp"],
-        }
         error: Exception = ValueError("failed to verify id token signature")
         try:
             header = jwt.get_unverified_header(token)
             algorithm = str(header.get("alg"))
             if algorithm not in issuer.algorithms:
                 raise ValueError(
-                    f"oidc: verify token: oidc: malformed jwt: unexpected signature algorithm "
+                    f"oidc: malformed jwt: unexpected signature algorithm "
                     f'"{algorithm}"; expected {list(issuer.algorithms)}'
                 )
             async with aclosing(keys.candidates(str(header.get("kid") or ""))) as candidates:
                 async for key in candidates:
                     try:
-                        claims: Json = jwt.decode(
-                            token,
-                            key.key,
-                            algorithms=[algorithm],
-                            audience=issuer.audiences,
-                            issuer=issuer.url,
-                            options=options,
-                        )
+                        payload = jwt.PyJWS().decode(token, key.key, algorithms=[algorithm])
                     except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError) as found:
                         error = found
                         continue
-                    self._check_time(claims)
+                    claims: Json = orjson.loads(payload)
+                    check_standard_claims(issuer, claims, self._clock.now().timestamp())
                     return claims
-        except jwt.PyJWTError as found:
+        except (jwt.PyJWTError, ValueError) as found:
             error = found
         raise ValueError(f"oidc: verify token: {error}")
-
-    def _check_time(self, claims: Json) -> None:
-        now_s = self._clock.now().timestamp()
-        for claim in ("exp", "nbf"):
-            if not isinstance(claims.get(claim, 0), int | float):
-                raise ValueError(f"oidc: verify token: {claim}: not a number")
-        if claims["exp"] < now_s:
-            raise ValueError(
-                f"oidc: verify token: oidc: token is expired (Token Expiry: {claims['exp']})"
-            )
-        if claims.get("nbf", 0) > now_s + 300:  # allow clock skew, as go-oidc does
-            raise ValueError("oidc: verify token: current time before the nbf (not before) time")

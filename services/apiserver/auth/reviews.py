@@ -106,7 +106,8 @@ class Reviews:
 
 
 def _user_info(user: User) -> Json:
-    info: Json = {"username": user.name, "groups": list(user.groups)}
+    info: Json = {"username": user.name} if user.name else {}
+    info["groups"] = list(user.groups)
     if user.uid:
         info["uid"] = user.uid
     if user.extra:

@@ -72,7 +72,7 @@ class TokenWebhook:
             trees.text(user, "username"),
             tuple(trees.items(user, "groups")),
             trees.text(user, "uid"),
-            tuple((key, tuple(values or ())) for key, values in extra.items()),
+            tuple((key, tuple(values)) for key, values in extra.items()),
         )
         return Identified(with_implied_group(identity), matching)
 

@@ -6,7 +6,6 @@ Source: Kubernetes pkg/registry/core/serviceaccount/storage/token.go, pkg/servic
 """
 
 import base64
-import binascii
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
@@ -14,6 +13,7 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.errors import BadRequest, NotFound, Unauthorized
 from pybernetes.machinery.resource import Json, Resource
@@ -262,9 +262,9 @@ def issuer_of(token: str) -> str:
     try:
         padded = parts[1] + "=" * (-len(parts[1]) % 4)
         payload = orjson.loads(base64.urlsafe_b64decode(padded))
-    except (binascii.Error, ValueError):
+        return trees.text(unmarshal(payload, {"iss": str}, folds_case=True), "iss")
+    except ValueError:
         return ""
-    return trees.text(payload, "iss") if isinstance(payload, dict) else ""
 
 
 def _check(request: Json, namespace: str, name: str) -> None:

@@ -1,27 +1,37 @@
-"""Sends reviews to authentication and authorization webhooks, and returns their status."""
+"""Sends reviews to authentication, authorization and image policy webhooks."""
 
 import asyncio
 from typing import Final
+
+import orjson
 
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.machinery.resource import Json
 
 from ..core import trees
+from ..core.webhooks import replies
 
 TRIES: Final = 5
 BACKOFF_S: Final = 0.5
 BACKOFF_FACTOR: Final = 1.5
 
 
-async def send_review(remote: Remote, url: str, review: Json) -> Json:
+async def send_review(remote: Remote, url: str, review: Json, wait_s: float = BACKOFF_S) -> Json:
     """Send a review and return its status, retrying transient errors. Raises RemoteError."""
-    wait_s = BACKOFF_S
+    raw = await _post(remote, url, review, wait_s)
+    try:
+        return trees.members(replies.parse(orjson.loads(raw), review["kind"]), "status")
+    except ValueError as error:
+        raise RemoteError(f"{url}: invalid response: {error}") from None
+
+
+async def _post(remote: Remote, url: str, review: Json, wait_s: float) -> bytes:
     for _ in range(TRIES - 1):
         try:
-            return trees.members(await remote.post(url, review), "status")
+            return await remote.post(url, review)
         except RemoteError as error:
             if 0 < error.status < 500 and error.status != 429:
                 raise
         await asyncio.sleep(wait_s)
         wait_s *= BACKOFF_FACTOR
-    return trees.members(await remote.post(url, review), "status")
+    return await remote.post(url, review)

@@ -41,9 +41,9 @@ def begin() -> RequestNotes:
 
 
 def warn(text: str) -> None:
-    """Add a warning for the client, unless it is a duplicate."""
+    """Add a warning for the client, unless it is empty or a duplicate."""
     notes = _CURRENT.get()
-    if notes is not None and text not in notes.warnings:
+    if notes is not None and text and text not in notes.warnings:
         notes.warnings.append(text)
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import orjson
 
+from pybernetes.formats.go_json import go_type as go_type
 from pybernetes.formats.yaml_limits import DUPLICATES_MAX
 
 DEPTH_MARGIN: Final = 16
@@ -274,18 +275,3 @@ def _quoted(byte: int) -> str:
     if char in _ESCAPES:
         return f"'{_ESCAPES[char]}'"
     return f"'{char}'" if char.isprintable() else f"'\\x{byte:02x}'"
-
-
-def go_type(value: Any) -> str:
-    """Return the name that Go's decoder uses for a JSON value's type."""
-    match value:
-        case bool():
-            return "bool"
-        case int() | float():
-            return "number"
-        case str():
-            return "string"
-        case list():
-            return "array"
-        case _:
-            return "object"

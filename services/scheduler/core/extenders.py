@@ -4,10 +4,12 @@ Source: Kubernetes pkg/scheduler/extender.go, staging/src/k8s.io/kube-scheduler/
 Go, field names are written capitalised and read case-insensitively.
 """
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -17,6 +19,17 @@ from .settings.extenders import Extender
 
 EXTENDER_SCORE_MAX: Final = 10
 """Extender scores are scaled from this maximum to SCORE_MAX."""
+_FILTER_RESULT: Final = {
+    "Nodes": {"items": [{"metadata": {"name": str}}]},
+    "NodeNames": [str],
+    "FailedNodes": {str: str},
+    "FailedAndUnresolvableNodes": {str: str},
+    "Error": str,
+}
+_PRIORITIES: Final = [{"Host": str, "Score": int}]
+_PREEMPTION_RESULT: Final = {
+    "NodeNameToMetaVictims": {str: {"Pods": [{"UID": str}], "NumPDBViolations": int}}
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,23 +65,21 @@ def parse_rejections(
     extender: Extender, response: Any, sent: Sequence[NodeInfo]
 ) -> dict[str, Rejection]:
     """Parse a filter response into the rejected nodes. Raises ValueError."""
-    fields = _fields(response)
-    if error := fields.get("error"):
-        raise ValueError(str(error))
-    names = fields.get("nodenames") if extender.node_cache_capable else None
+    fields = _result(response, _FILTER_RESULT)
+    names = fields.get("NodeNames") if extender.node_cache_capable else None
     if names is None:
-        node_items = _fields(fields.get("nodes") or {}).get("items") or ()
-        names = [_fields(each)["metadata"]["name"] for each in node_items]
+        node_items = fields.get("Nodes", {}).get("items", ())
+        names = [each.get("metadata", {}).get("name", "") for each in node_items]
     sent_names = [node.name for node in sent]
     if unknown := sorted({*names} - {*sent_names}):
         raise ValueError(f'claims a filtered node "{unknown[0]}" which is not among those sent')
     rejected = {
         name: "node(s) were rejected by an extender" for name in sent_names if name not in names
     }
-    final = fields.get("failedandunresolvablenodes") or {}
-    rejected |= {**(fields.get("failednodes") or {}), **final}
+    final = fields.get("FailedAndUnresolvableNodes", {})
+    rejected |= {**fields.get("FailedNodes", {}), **final}
     return {
-        name: Rejection(extender.url_prefix, (str(reason),), is_final=name in final)
+        name: Rejection(extender.url_prefix, (reason,), is_final=name in final)
         for name, reason in rejected.items()
         if name in sent_names
     }
@@ -76,11 +87,11 @@ def parse_rejections(
 
 def scores(extender: Extender, response: Any) -> dict[str, int]:
     """Return an extender's weighted scores, by node. Raises ValueError."""
-    if not isinstance(response, list):
-        raise ValueError("the response is not a list of hosts and scores")
     weight = extender.weight * (SCORE_MAX // EXTENDER_SCORE_MAX)
-    entries = map(_fields, response)
-    return {str(each["host"]): int(each.get("score", 0)) * weight for each in entries}
+    totals: Counter[str] = Counter()
+    for each in unmarshal(response, _PRIORITIES, folds_case=True):
+        totals[each.get("Host", "")] += each.get("Score", 0) * weight
+    return totals
 
 
 def preemption_args(extender: Extender, pod: Pod, candidates: Sequence[Preemption]) -> Json:
@@ -109,23 +120,31 @@ def preemptions(
     Raises ValueError.
     """
     candidates = []
-    for node, entry in (_fields(response).get("nodenametometavictims") or {}).items():
-        victims = _fields(entry)
-        uids = [str(_fields(each)["uid"]) for each in victims.get("pods") or ()]
+    by_node = _result(response, _PREEMPTION_RESULT).get("NodeNameToMetaVictims", {})
+    for node, victims in by_node.items():
+        uids = [each.get("UID", "") for each in victims.get("Pods", ())]
         if not uids:
             if extender.ignorable:
                 continue
             raise ValueError(f'expected at least one victim pod on node "{node}"')
         on_node = pods.get(node, {})
-        if missing := next((uid for uid in uids if uid not in on_node), ""):
-            raise ValueError(f"claims to preempt pod (UID: {missing}) which is not on node {node}")
-        violations = int(victims.get("numpdbviolations") or 0)
+        if missing := [uid for uid in uids if uid not in on_node]:
+            raise ValueError(
+                f"claims to preempt pod (UID: {missing[0]}) which is not on node {node}"
+            )
+        violations = victims.get("NumPDBViolations", 0)
         candidates.append(Preemption(node, tuple(on_node[uid] for uid in uids), violations))
     return candidates
 
 
-def _fields(response: Any) -> Json:
-    """Return a JSON object with lowercased keys: Go matches field names case-insensitively."""
-    if not isinstance(response, dict):
-        raise ValueError(f"{response!r} is not a JSON object")
-    return {str(key).lower(): value for key, value in response.items()}
+def is_bound(response: Any) -> bool:
+    """Return True for a bind response without an error. Raises ValueError."""
+    _result(response, {"Error": str})
+    return True
+
+
+def _result(response: Any, shape: Mapping[str, Any]) -> Json:
+    fields: Json = unmarshal(response, shape, folds_case=True)
+    if error := fields.get("Error"):
+        raise ValueError(error)
+    return fields

@@ -128,6 +128,17 @@ async def test_discovery_url_may_differ_from_the_issuer_url(
         await authenticators.identify(forged, ())
 
 
+async def test_null_claims_are_read_as_in_go(
+    authenticators: Authenticators, providers: list[IdentityProvider]
+) -> None:
+    claims = {"aud": [None, "c"], "email": "jo@acme.io", "roles": None, "nbf": None}
+    user = (await authenticators.identify(providers[1].token(**claims), ())).user
+    assert (user.name, user.groups) == ("jo@acme.io", ("system:authenticated",))
+    for overrides in ({"exp": None}, {"exp": 1}, {"exp": "inf"}, {"aud": None}, {"nbf": 2**40}):
+        with pytest.raises(Unauthorized, match="verify token"):
+            await authenticators.identify(providers[1].token(**claims | overrides), ())
+
+
 async def test_authentication_config_is_reloaded(
     authenticators: Authenticators, providers: list[IdentityProvider], tmp_path: Path
 ) -> None:

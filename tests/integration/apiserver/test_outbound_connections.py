@@ -129,7 +129,7 @@ async def call_remote() -> object:
     remote = Remote(None, 30)
     try:
         # redirects to loopback, which bypasses the proxy
-        return await remote.get(f"https://{HOST}/moved")
+        return await remote.get(f"https://{HOST}/moved", {str: object})
     finally:
         await remote.close()
 
@@ -178,7 +178,7 @@ async def test_any_certificate_of_the_chain_may_be_the_trust_anchor(
     expect_failure = pytest.raises(RemoteError, match="CERTIFICATE_VERIFY_FAILED")
     with expect_failure if anchor == "another" else nullcontext():
         try:
-            assert await remote.get(f"https://127.0.0.1:{server.port}/") == {"a": 1}
+            assert await remote.get(f"https://127.0.0.1:{server.port}/", {"a": int}) == {"a": 1}
         finally:
             await remote.close()
 

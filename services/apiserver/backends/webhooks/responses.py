@@ -4,15 +4,18 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/errors/errors.go
 (NewGenericServerResponse) and staging/src/k8s.io/client-go/rest/request.go.
 """
 
+from contextlib import suppress
 from typing import Final
 
 import orjson
 
+from pybernetes.formats.go_json import go_type, unmarshal
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 
+from ...core.webhooks.replies import STATUS
 from ...wire import json_bodies
-from ...wire.json_bodies import JsonError, go_type
+from ...wire.json_bodies import JsonError
 
 TEXT_BYTES_MAX: Final = 2_048
 """Maximum bytes quoted from an error response that is not a Status."""
@@ -51,18 +54,16 @@ def read(status: int, content_type: str, body: bytes) -> Json:
     if not isinstance(review, dict):
         raise errors.Unavailable(f"{_UNREADABLE}: json: cannot unmarshal {go_type(review)}")
     if review.get("kind") == "Status" and review.get("status") != "Success":
-        raise errors.from_status(review)
+        raise errors.from_status(_error_status(status, content_type, body))
     return review
 
 
 def _error_status(status: int, content_type: str, body: bytes) -> Json:
     """Return the Status in an error response, or build one from its body."""
-    try:
-        document = orjson.loads(body)
-    except orjson.JSONDecodeError:
-        document = None
-    if isinstance(document, dict) and document.get("kind") == "Status":
-        return document
+    with suppress(ValueError):
+        document: Json = unmarshal(orjson.loads(body), STATUS)
+        if document.get("kind") == "Status":
+            return document
     body_text = "unknown"
     if content_type.startswith("text/"):
         body_text = body[:TEXT_BYTES_MAX].decode(errors="replace").strip()

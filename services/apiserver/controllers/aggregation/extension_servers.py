@@ -13,6 +13,7 @@ from typing import Final
 import orjson
 
 from pybernetes.component.logs import get_logger
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json
@@ -115,7 +116,7 @@ class ExtensionServers:
             fetched_s, document = self._swaggers.get(name, (-SWAGGER_TTL_S, {}))
             if now_s - fetched_s >= SWAGGER_TTL_S:
                 spec = trees.members(entry.tree(), "spec")
-                document = await self._get(spec, "/openapi/v2", JSON_TYPE, may_fail=True)
+                document = await self._get_optional(spec, "/openapi/v2", descriptions.SWAGGER)
                 self._swaggers[name] = now_s, document
             if document:
                 documents[discovery.root] = document
@@ -200,15 +201,33 @@ class ExtensionServers:
         self, spec: Json, discovery: GroupVersionDiscovery
     ) -> GroupVersionDiscovery:
         """Fetch a server's discovery information for one version. Raises ApiError."""
-        resources = descriptions.of_list(await self._get(spec, f"/{discovery.root}", JSON_TYPE))
-        document = await self._get(spec, "/apis", descriptions.ACCEPT, may_fail=True)
-        if document.get("kind") == descriptions.AGGREGATED:
-            resources = descriptions.of_version(document, discovery.group, discovery.version)
-        index = await self._get(spec, "/openapi/v3", JSON_TYPE, may_fail=True)
-        schema = descriptions.schema_of(index, discovery.root)
-        return replace(discovery, resources=resources, openapi=schema, is_current=True)
+        listing = await self._get(spec, f"/{discovery.root}", JSON_TYPE)
+        groups = await self._get_optional(
+            spec, "/apis", descriptions.GROUP_LIST, descriptions.ACCEPT
+        )
+        index = await self._get_optional(spec, "/openapi/v3", descriptions.OPENAPI_INDEX)
+        discovery = replace(discovery, openapi=descriptions.schema_of(index, discovery.root))
+        try:
+            if groups.get("kind") == descriptions.AGGREGATED:
+                resources = descriptions.of_version(groups, discovery.group, discovery.version)
+            else:
+                resources = descriptions.of_list(orjson.loads(listing))
+        except ValueError as error:  # the server is available, but its discovery is stale
+            log.warning("invalid discovery document", path=discovery.root, why=str(error))
+            return discovery
+        return replace(discovery, resources=resources, is_current=True)
 
-    async def _get(self, spec: Json, path: str, accept: str, *, may_fail: bool = False) -> Json:
+    async def _get_optional(
+        self, spec: Json, path: str, shape: object, accept: str = JSON_TYPE
+    ) -> Json:
+        """Return a document; {} if the server has none, or an invalid one."""
+        try:
+            document: Json = unmarshal(orjson.loads(await self._get(spec, path, accept)), shape)
+        except (ApiError, ValueError):
+            return {}
+        return document
+
+    async def _get(self, spec: Json, path: str, accept: str) -> bytes:
         config = {"service": spec["service"], "caBundle": spec.get("caBundle")}
         identity = Identity(
             cert=None if self._tls is None else self._tls.cert,
@@ -224,14 +243,8 @@ class ExtensionServers:
             if not 200 <= response.status < 300:
                 raise Unavailable(f"bad status from {url}: {response.status}")
         except ApiError as error:
-            if may_fail:
-                return {}
             raise Unavailable(f"failing or missing response from {url}: {error}") from None
-        try:
-            document = orjson.loads(response.body)
-        except orjson.JSONDecodeError:
-            return {}
-        return document if isinstance(document, dict) else {}
+        return response.body
 
     async def _write(self, name: str, condition: Condition) -> None:
         """Write a condition to an APIService, unless it is unchanged."""

@@ -6,6 +6,7 @@ staging/src/k8s.io/apiserver/pkg/endpoints/installer.go (ConvertGroupVersionInto
 
 from typing import Any, Final
 
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -22,6 +23,27 @@ ACCEPT: Final = ",".join(
     ]
 )
 CURRENT, STALE = "Current", "Stale"
+
+_GVK: Final = {"group": str, "version": str, "kind": str}
+_NAMES: Final = {"verbs": [str], "shortNames": [str], "categories": [str]}
+_RESOURCE: Final = {
+    **{"resource": str, "responseKind": _GVK, "scope": str, "singularResource": str, **_NAMES},
+    "subresources": [
+        {"subresource": str, "responseKind": _GVK, "acceptedTypes": [_GVK], "verbs": [str]}
+    ],
+}
+_GROUP: Final = {
+    "metadata": {"name": str},
+    "versions": [{"version": str, "resources": [_RESOURCE]}],
+}
+GROUP_LIST: Final = {"kind": str, "items": [_GROUP]}
+_RESOURCE_LIST: Final = {
+    **{"kind": str, "apiVersion": str},
+    "resources": [{"name": str, "singularName": str, "namespaced": bool, **_GVK, **_NAMES}],
+}
+SWAGGER: Final = {part: {str: object} for part in ("paths", "definitions", "parameters")}
+OPENAPI_INDEX: Final = {"paths": {str: {"serverRelativeURL": str}}}
+"""The shapes of the documents that we read from an extension API server."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,16 +90,21 @@ def schema_of(index: Json, root: str) -> str:
     return trees.text(trees.members(index, "paths").get(root), "serverRelativeURL")
 
 
-def of_list(resources: Json) -> tuple[Json, ...]:
-    """Convert a legacy APIResourceList to aggregated discovery resources."""
+def of_list(document: Any) -> tuple[Json, ...]:
+    """Convert a legacy APIResourceList to aggregated discovery resources. Raises ValueError."""
+    listing = unmarshal(document, _RESOURCE_LIST)
+    if listing.get("kind", "") not in ("", "APIResourceList"):
+        raise ValueError(f"expected an APIResourceList, got {trees.gvk_text(listing)}")
     by_name: dict[str, Json] = {}
-    for each in sorted(trees.items(resources, "resources"), key=lambda one: "/" in one["name"]):
-        name, _, part = each["name"].partition("/")
+    for each in sorted(listing.get("resources", ()), key=lambda one: "/" in one.get("name", "")):
+        name, _, part = each.get("name", "").partition("/")
         scope = "Namespaced" if each.get("namespaced") else "Cluster"
         if not part:
             by_name[name] = _resource_entry(each, name, scope)
             continue
         parent = by_name.setdefault(name, {"resource": name, "scope": scope, "responseKind": _KIND})
+        if parent["scope"] != scope:
+            raise ValueError(f"the scope of {name}/{part} differs from that of {name}")
         parent.setdefault("subresources", []).append(
             {"subresource": part, "responseKind": _kind(each), "verbs": each.get("verbs") or []}
         )

@@ -4,13 +4,19 @@ Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/o
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from contextlib import suppress
+from typing import Any, Final
 
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .jwt_settings import Expression, Issuer, Rule
+
+CLOCK_SKEW_S: Final = 300
+"""How far in the future `nbf` may be, as in go-oidc."""
+_STANDARD: Final = {"iss": str, "sub": str, **dict.fromkeys(("aud", "exp", "nbf", "iat"), object)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +27,36 @@ class JwtUser:
     uid: str
     groups: tuple[str, ...]
     extra: Mapping[str, tuple[str, ...]]
+
+
+def check_standard_claims(issuer: Issuer, claims: Any, now_s: float) -> None:
+    """Raise ValueError unless a JWT is from an issuer, for one of its audiences, and current."""
+    standard = unmarshal(claims, _STANDARD, folds_case=True)
+    expires_s, starts_s, _ = (_seconds(standard, claim) for claim in ("exp", "nbf", "iat"))
+    if standard.get("iss") != issuer.url:
+        raise ValueError(f'oidc: id token issued by a different provider, expected "{issuer.url}"')
+    audiences = _strings(standard.get("aud"))
+    if not set(audiences) & set(issuer.audiences):
+        raise ValueError(f"oidc: expected audience in {list(issuer.audiences)} got {audiences}")
+    if expires_s < now_s:
+        raise ValueError(f"oidc: token is expired (Token Expiry: {expires_s})")
+    if starts_s > now_s + CLOCK_SKEW_S:
+        raise ValueError("oidc: current time before the nbf (not before) time")
+
+
+def _seconds(claims: Json, claim: str) -> int:
+    """Read a time, which Go also accepts as a number in a string."""
+    value = claims.get(claim, 0)
+    if type(value) in (int, float, str):
+        with suppress(ValueError, OverflowError):
+            return int(float(value))
+    raise ValueError(f"{claim}: not a number")
+
+
+def _strings(value: Any) -> list[str]:
+    """Read a claim that is a string or a list of strings. Raises ValueError."""
+    strings: list[str] = unmarshal([value] if isinstance(value, str) else value, [str])
+    return strings
 
 
 def user_of(issuer: Issuer, claims: Json) -> JwtUser:
@@ -105,13 +141,12 @@ def _groups(issuer: Issuer, claims: Json) -> tuple[str, ...]:
         return _texts(_value(mapping.expression, claims, description), description)
     if not mapping.claim or mapping.claim not in claims:
         return ()
-    value = claims[mapping.claim]
-    value = [value] if isinstance(value, str) else value
-    if not isinstance(value, list) or not all(isinstance(each, str) for each in value):
+    try:
+        return tuple(mapping.prefix + group for group in _strings(claims[mapping.claim]))
+    except ValueError:
         raise ValueError(
             f'oidc: parse groups claim "{mapping.claim}": neither a string nor a list of strings'
-        )
-    return tuple(mapping.prefix + group for group in value)
+        ) from None
 
 
 def _extra(issuer: Issuer, claims: Json) -> Mapping[str, tuple[str, ...]]:
@@ -152,6 +187,8 @@ def _text(claims: Json, claim: str, description: str) -> str:
 
 def _texts(value: Any, label: str) -> tuple[str, ...]:
     """Convert a string or list of strings to a tuple, dropping empty strings."""
+    if value is None:
+        return ()
     values = [value] if isinstance(value, str) else value
     if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
         raise ValueError(

@@ -16,6 +16,7 @@ from pybernetes.schema import golang
 
 from .. import trees
 from ..rules import checks
+from ..webhooks import replies
 
 GROUP: Final = "apiextensions.k8s.io"
 VERSIONS: Final = ("v1", "v1beta1")
@@ -61,12 +62,16 @@ def converted(
 
 
 def _converted_objects(request_review: Json, response_review: Json, subject: str) -> list[Json]:
+    try:
+        response_review = replies.parse(response_review, _KIND)
+    except ValueError as error:
+        raise failed(subject, str(error)) from None
     response = response_review.get("response")
     if request_review["apiVersion"].endswith("/v1"):
         actual, desired = trees.gvk_text(response_review), trees.gvk_text(request_review)
         if actual != desired:
             raise failed(subject, f"expected webhook response of {desired}, got {actual}")
-    if not isinstance(response, dict):
+    if response is None:
         raise failed(subject, "no response provided")
     request_uid, uid = request_review["request"]["uid"], response.get("uid") or ""
     if request_review["apiVersion"].endswith("/v1") and uid != request_uid:

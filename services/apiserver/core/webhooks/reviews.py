@@ -4,19 +4,19 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/req
 .../webhook/errors.
 """
 
-import base64
-import binascii
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 import orjson
 
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 
 from ..resource import Requester
+from . import replies
 
 GROUP: Final = "admission.k8s.io"
 KIND: Final = "AdmissionReview"
@@ -92,21 +92,21 @@ class Verdict:
 
 def verdict(version: str, uid: str, body: Json, *, is_mutating: bool) -> Verdict:
     """Parse an AdmissionReview response. Raises ValueError if it is invalid."""
+    body = replies.parse(body, KIND)
     response = body.get("response")
-    if not isinstance(response, dict):
+    if response is None:
         raise ValueError("webhook response was absent")
     if version == "v1":
         _check_envelope(uid, body, response)
         _check_patch(response, is_mutating=is_mutating)
-    patch = _patch(response) if is_mutating else ()
+    is_allowed = response.get("allowed", False)
     return Verdict(
-        is_allowed=response.get("allowed") is True,
-        status=dict(response.get("status") or {}),
-        patch=patch,
-        warnings=[str(each) for each in response.get("warnings") or ()],
-        annotations={
-            str(key): str(value) for key, value in (response.get("auditAnnotations") or {}).items()
-        },
+        is_allowed=is_allowed,
+        status=response.get("status", {}),
+        # A bad patch must not turn a denial into a failed call, which may be ignored.
+        patch=_patch(version, response) if is_mutating and is_allowed else (),
+        warnings=response.get("warnings", ()),
+        annotations=response.get("auditAnnotations", {}),
     )
 
 
@@ -118,7 +118,7 @@ def refusal(name: str, status: Json) -> ApiError:
         **status,
         "status": "Failure",
         "message": f"{text}: {reason}" if reason else f"{text} without explanation",
-        "code": max(int(status.get("code") or 0), REFUSED_CODE_MIN),
+        "code": max(status.get("code", 0), REFUSED_CODE_MIN),
     }
     return errors.Quoted(failure)
 
@@ -150,19 +150,12 @@ def _check_patch(response: Json, *, is_mutating: bool) -> None:
         raise ValueError('webhook returned invalid response.patchType of ""')
 
 
-def _patch(response: Json) -> Sequence[Json]:
-    encoded: Any = response.get("patch")
-    if not encoded:
-        return ()
-    kind = response.get("patchType") or JSON_PATCH
-    if kind != JSON_PATCH:
-        raise ValueError(f'unsupported patch type "{kind}"')
+def _patch(version: str, response: Json) -> Sequence[Json]:
     try:
-        operations = orjson.loads(base64.b64decode(encoded, validate=True))
-    except (binascii.Error, TypeError, orjson.JSONDecodeError) as error:
+        document = orjson.loads(response.get("patch") or b"null")
+        operations: list[Json] = unmarshal(document, [{str: object}])
+    except ValueError as error:
         raise ValueError(f"received undecodable patch in webhook response: {error}") from None
-    if operations is None:  # how Go encodes a nil slice
-        return ()
-    if not isinstance(operations, list):
-        raise ValueError("received undecodable patch in webhook response: not an array")
+    if operations and version == "v1" and response["patchType"] != JSON_PATCH:
+        raise ValueError(f'unsupported patch type "{response["patchType"]}"')
     return operations

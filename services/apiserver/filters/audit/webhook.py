@@ -88,7 +88,7 @@ class Webhook:
         wait_s = self._backoff_s
         for retries_left in reversed(range(TRIES)):
             try:
-                await self._remote.post_raw(self._url, body)
+                await self._remote.post(self._url, body)
                 return
             except RemoteError as error:
                 is_refused = 400 <= error.status < 500 and error.status != 429

@@ -1,5 +1,6 @@
 """The JSON client for external servers."""
 
+import orjson
 import pytest
 from aiohttp import web
 
@@ -21,7 +22,7 @@ async def test_large_response_is_read_whole_and_http_error_is_reported() -> None
     remote = Remote(None, 5.0)
     try:
         response = await remote.post(f"http://{host}:{port}/?size=3000000", {})
-        assert len(response["text"]) == 3_000_000
+        assert len(orjson.loads(response)["text"]) == 3_000_000
         with pytest.raises(RemoteError, match='404 Not Found: {"text": ""}'):
             await remote.post(f"http://{host}:{port}/?size=0", {})
     finally:

@@ -9,6 +9,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.webhooks import reviews
 
 ENVELOPE: Json = {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1"}
+ALLOWED: Json = {"uid": "1", "allowed": True}
 PATCH = base64.b64encode(b'[{"op": "remove", "path": "/a"}]').decode()
 
 
@@ -26,16 +27,28 @@ def test_v1_and_v1beta1_responses_are_parsed() -> None:
     assert old.patch == verdict.patch
 
 
+def test_null_is_an_empty_patch_list_or_map() -> None:
+    nulls = dict.fromkeys(("status", "warnings", "auditAnnotations"))
+    patch = {"patch": base64.b64encode(b"null").decode(), "patchType": "JSONPatch"}
+    verdict = read({"uid": "1", "allowed": True, **patch, **nulls})
+    assert verdict == reviews.Verdict(True, {}, [], (), {})
+
+
+def test_a_denial_with_an_undecodable_patch_is_not_a_failed_call() -> None:
+    assert not read({"uid": "1", "patch": "e30=", "patchType": "JSONPatch"}).is_allowed
+
+
 @pytest.mark.parametrize(
     ("response", "is_mutating", "expected"),
     [
+        ({"uid": "1", "allowed": "true"}, True, "cannot unmarshal string"),
         (None, True, "webhook response was absent"),
         ({"uid": "2"}, True, 'expected response.uid="1", got "2"'),
         ({"uid": "1", "patch": PATCH}, True, "response.patch but not response.patchType"),
         ({"uid": "1", "patchType": "JSONPatch"}, True, "response.patchType but not response.patch"),
         ({"uid": "1", "patch": PATCH, "patchType": ""}, True, 'invalid response.patchType of ""'),
-        ({"uid": "1", "patch": PATCH, "patchType": "x"}, True, 'unsupported patch type "x"'),
-        ({"uid": "1", "patch": "e30=", "patchType": "JSONPatch"}, True, "undecodable patch"),
+        ({**ALLOWED, "patch": PATCH, "patchType": "x"}, True, 'unsupported patch type "x"'),
+        ({**ALLOWED, "patch": "e30=", "patchType": "JSONPatch"}, True, "undecodable patch"),
         ({"uid": "1", "patch": PATCH}, False, "validating webhook may not return response.patch"),
     ],
 )

@@ -1,0 +1,68 @@
+"""Reads another program's JSON as Go reads it into a struct.
+
+A shape describes the Go type: `str`, `bool`, `int`, `bytes`, `object` (any value), `[item]`,
+`{str: value}` for a map, and `{"field": shape}` for a struct.
+"""
+
+import base64
+from contextlib import suppress
+from typing import Any
+
+
+def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "") -> Any:
+    """Return a parsed JSON value in a shape. Raises ValueError for a value of another type.
+
+    Unknown and null fields are dropped, and any other null becomes the zero value. Kubernetes'
+    decoder matches field names exactly; encoding/json `folds_case`.
+    """
+
+    def inner(item: Any, item_shape: Any, name: str = "") -> Any:
+        item_path = f"{path}.{name}" if name else path
+        return unmarshal(item, item_shape, folds_case=folds_case, path=item_path)
+
+    kind = shape if isinstance(shape, type) else type(shape)
+    if kind is object:
+        return value
+    if value is None:
+        return kind()
+    if kind is bytes and isinstance(value, str | list):
+        return _bytes(value)
+    if type(value) is not kind:
+        where = f"struct field {path}" if path else "value"
+        raise ValueError(f"json: cannot unmarshal {go_type(value)} into Go {where}")
+    if isinstance(value, list):
+        return [inner(item, shape[0]) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if str in shape:
+        return {key: inner(item, shape[str]) for key, item in value.items()}
+    fold = str.lower if folds_case else str
+    names = {fold(name): name for name in shape}
+    return {
+        name: inner(item, shape[name], name)
+        for key, item in value.items()
+        if item is not None and (name := names.get(fold(key)))
+    }
+
+
+def _bytes(value: str | list[Any]) -> bytes:
+    with suppress(ValueError, TypeError):
+        if isinstance(value, list):
+            return bytes(value)
+        return base64.b64decode(value.replace("\r", "").replace("\n", ""), validate=True)
+    raise ValueError("illegal base64 data")
+
+
+def go_type(value: Any) -> str:
+    """Return the name that Go's decoder uses for a JSON value's type."""
+    match value:
+        case bool():
+            return "bool"
+        case int() | float():
+            return "number"
+        case str():
+            return "string"
+        case list():
+            return "array"
+        case _:
+            return "object"

@@ -1,0 +1,48 @@
+"""The shapes of the reviews that webhooks return, as far as we read them."""
+
+from typing import Any, Final
+
+from pybernetes.formats.go_json import unmarshal
+from pybernetes.machinery.resource import Json
+
+from .. import trees
+
+STATUS: Final = {
+    **dict.fromkeys(("kind", "apiVersion", "status", "message", "reason"), str),
+    "metadata": {"resourceVersion": str, "continue": str, "remainingItemCount": int},
+    "code": int,
+    "details": {
+        **dict.fromkeys(("name", "group", "kind", "uid"), str),
+        "causes": [{"reason": str, "message": str, "field": str}],
+        "retryAfterSeconds": int,
+    },
+}
+_ADMISSION: Final = {
+    **{"uid": str, "allowed": bool, "status": STATUS, "patch": bytes, "patchType": str},
+    **{"auditAnnotations": {str: str}, "warnings": [str]},
+}
+_CONVERSION: Final = {"uid": str, "convertedObjects": [object], "result": STATUS}
+_USER: Final = {"username": str, "uid": str, "groups": [str], "extra": {str: [str]}}
+_TOKEN: Final = {"authenticated": bool, "user": _USER, "audiences": [str], "error": str}
+_ACCESS: Final = {"allowed": bool, "denied": bool, "reason": str, "evaluationError": str}
+_IMAGE: Final = {"allowed": bool, "reason": str, "auditAnnotations": {str: str}}
+_REVIEWS: Final[dict[str, tuple[str, Json]]] = {
+    "AdmissionReview": ("admission.k8s.io/v1", {"response": _ADMISSION}),
+    "ConversionReview": ("apiextensions.k8s.io/v1", {"response": _CONVERSION}),
+    "TokenReview": ("authentication.k8s.io/v1", {"status": _TOKEN}),
+    "SubjectAccessReview": ("authorization.k8s.io/v1", {"status": _ACCESS}),
+    "ImageReview": ("imagepolicy.k8s.io/v1alpha1", {"status": _IMAGE}),
+}
+_TYPE: Final = {"kind": str, "apiVersion": str}
+
+
+def parse(document: Any, kind: str) -> Json:
+    """Return a review without its unknown and null fields. Raises ValueError."""
+    api_version, shape = _REVIEWS[kind]
+    declared = unmarshal(document, _TYPE, folds_case=True)  # as Kubernetes finds the type
+    is_known_version = declared.get("apiVersion", "") in ("", api_version, f"{api_version}beta1")
+    if not is_known_version or declared.get("kind", "") not in ("", kind):
+        actual = trees.gvk_text(declared)
+        raise ValueError(f"expected webhook response of {api_version}, Kind={kind}, got {actual}")
+    review: Json = unmarshal(document, _TYPE | shape)
+    return review
