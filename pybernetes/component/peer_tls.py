@@ -14,12 +14,10 @@ from pybernetes.primitives.cached import cached_property
 from pybernetes.transport import key_pairs
 
 from .clock import SystemClock
-from .trust import client_context, insecure_context, trusting
+from .trust import UNKNOWN_ISSUER, client_context, insecure_context, trusting
 
 T = TypeVar("T")
 
-EXPIRED, UNKNOWN_ISSUER, WRONG_USAGE, WRONG_NAME = 10, 20, 26, 62
-"""OpenSSL's verify codes."""
 _ALPN: Final = ("http/1.1",)
 """No HTTP/2, so requests spread over endpoints."""
 

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509 import Certificate
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
-from .peer_tls import EXPIRED, UNKNOWN_ISSUER, WRONG_NAME, WRONG_USAGE
+from .trust import EXPIRED, UNKNOWN_ISSUER, WRONG_NAME, WRONG_USAGE
 
 E = TypeVar("E", bound=x509.ExtensionType)
 

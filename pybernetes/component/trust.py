@@ -14,6 +14,8 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.ca_bundles import certificates_in
 
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+EXPIRED, UNKNOWN_ISSUER, WRONG_USAGE, WRONG_NAME = 10, 20, 26, 62
+"""OpenSSL's verify codes."""
 HOST_BUNDLES: Final = (
     "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch
     "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora, RHEL

@@ -11,7 +11,7 @@ import random
 import ssl
 from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
-from functools import lru_cache, partial
+from functools import partial
 from urllib.parse import quote
 
 import orjson
@@ -20,6 +20,7 @@ from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.tls import TlsFiles, key_pair
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import memoized
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.pipes import Pipe
 
@@ -28,6 +29,7 @@ from ..backends.agents import Nodes
 from ..backends.resolving import Upstream, connected
 from ..backends.tls_pipe import secured
 from ..backends.upstream import Exchange
+from ..backends.webhooks.connections import external
 from ..core import trees
 from ..core.aggregation import conditions
 from ..core.streams.proxying import Fields
@@ -37,7 +39,8 @@ from .upstreams import Upstreams
 
 TIMEOUT_S = 10.0
 HTTPS_PORT = 443
-TLS_SETTINGS_MAX = 32
+CONTEXT_BYTES = 64 << 10
+"""About what OpenSSL needs for the TLS contexts of one server."""
 HEADER_SAFE = "!#$&'*+^`|"
 """Punctuation allowed in header names; other characters in extra keys are percent-encoded."""
 
@@ -74,27 +77,40 @@ class Extensions:
         if not conditions.is_available(apiservice):
             raise errors.Unavailable("the server is currently unable to handle the request")
         namespace, name = service["namespace"], service["name"]
-        proxy_name = f"https:{name}:{service.get('port') or HTTPS_PORT}"
+        port = service.get("port") or HTTPS_PORT
         services = resources.find("", "v1", "services")
-        upstream = await Upstreams(self._operations, self._rng).find(
-            Target(services, namespace, proxy_name)
-        )
+        backing = orjson.loads(await self._operations.get(Target(services, namespace, name), "0"))
+        if external_name := trees.text(backing, "spec.externalName"):
+            upstream = Upstream("https", external_name, port)
+        else:
+            upstream = await Upstreams(self._operations, self._rng).find(
+                Target(services, namespace, f"https:{name}:{port}")
+            )
         host = f"{name}.{namespace}.svc"
-        pair = self._tls and key_pair(self._tls.cert, self._tls.key).newest()
+        pair = key_pair(self._tls.cert, self._tls.key).newest() if self._tls else None
         tls = _tls(trees.text(spec, "caBundle"), pair, bool(spec.get("insecureSkipTLSVerify")))
-        return Extension(upstream, self._nodes, user, tls, host)
+        return Extension(upstream, self._nodes, user, tls, host, bool(external_name))
 
 
 class Extension(Proxying):
     """A proxy to one extension API server on behalf of a user."""
 
     def __init__(
-        self, upstream: Upstream, nodes: Nodes, user: User, tls: PeerTls, host: str
+        self,
+        upstream: Upstream,
+        nodes: Nodes,
+        user: User,
+        tls: PeerTls,
+        host: str,
+        is_external: bool,
     ) -> None:
         super().__init__(upstream, nodes)
         self._user = user
         self._tls = tls
         self._host = host
+        self._dial = (
+            partial(external, upstream) if is_external else partial(connected, upstream, nodes)
+        )
 
     def split(self, target: str) -> tuple[str, str, str]:
         """Keep the whole path, which is the same on the upstream server."""
@@ -108,11 +124,10 @@ class Extension(Proxying):
     @asynccontextmanager
     async def connected(self) -> AsyncGenerator[Pipe, None]:
         """Connect with our client certificate. Raises Unavailable."""
-        dial = partial(connected, self._upstream, self._nodes)
         async with AsyncExitStack() as stack:
             try:
-                pipe = await stack.enter_async_context(secured(dial, self._tls, self._host))
-            except (ssl.SSLError, Disconnected, TimeoutError) as error:
+                pipe = await stack.enter_async_context(secured(self._dial, self._tls, self._host))
+            except (OSError, Disconnected) as error:
                 raise errors.Unavailable(f"error trying to reach service: {error}") from None
             yield pipe
 
@@ -151,7 +166,7 @@ def identity_of(user: User) -> Fields:
     ]
 
 
-@lru_cache(maxsize=TLS_SETTINGS_MAX)
+@partial(memoized, hidden_bytes=lambda *_: CONTEXT_BYTES)
 def _tls(bundle: str, pair: tuple[bytes, bytes] | None, is_insecure: bool) -> PeerTls:
     try:
         return PeerTls(base64.b64decode(bundle), pair, is_insecure=is_insecure)

@@ -16,7 +16,8 @@ from dataclasses import replace
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.peer_tls import WRONG_USAGE, PeerTls
+from pybernetes.component.peer_tls import PeerTls
+from pybernetes.component.trust import WRONG_USAGE
 from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json, Resource
