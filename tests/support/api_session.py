@@ -94,7 +94,7 @@ class ApiSession:
 
         def read() -> Any:
             obj = self.get(path)
-            conditions = obj.get("status", {}).get("conditions", ()) if expected else ()
+            conditions = (expected and obj.get("status", {}).get("conditions")) or ()
             return (
                 expected is None or any(each["type"] == expected for each in conditions)
             ) and obj

@@ -2,9 +2,11 @@
 
 import os
 import shutil
+import subprocess
 
 from pybernetes.cluster.pki import issuer
 from tests.support.apiserver_process import ApiServerProcess
+from tests.support.waiting import until
 
 
 def program() -> str | None:
@@ -31,3 +33,14 @@ def command(path: str, server: ApiServerProcess) -> list[str]:
         f"--disable-admission-plugins={server.disabled_plugins}",
         *server.flags,
     ]
+
+
+class Reference(ApiServerProcess):
+    """kube-apiserver in the place of ours."""
+
+    def start_apiserver(self) -> None:
+        arguments = command(program() or "kube-apiserver", self)
+        with (self.directory / "apiserver.log").open("ab") as log:
+            self._running["apiserver"] = subprocess.Popen(arguments, stdout=log, stderr=log)
+        self._wait_for_port("apiserver", self.port)
+        until(lambda: self.request("GET", "/readyz")[0], 200)

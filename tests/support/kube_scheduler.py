@@ -23,6 +23,7 @@ DECISION_TIMEOUT_S = 30.0
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S+)')
 _SCORED = '"Plugin scored node for pod"'
 _BOUND = '"Successfully bound pod to node"'
+_FAILED = '"Error scheduling pod; retrying"'
 _UPDATED = '"Update event for scheduled pod"'
 _UNSCHEDULABLE = '"Unable to schedule pod; no fit; waiting"'
 
@@ -38,6 +39,7 @@ class Decision:
     """Weighted scores by node and plugin; empty when only one node is feasible."""
     message: str = ""
     """The reason why the pod is unschedulable."""
+    has_failed: bool = False
 
 
 def program() -> str | None:
@@ -66,6 +68,8 @@ class KubeScheduler:
             elif _BOUND in line:
                 result.node, result.feasible = fields["node"], int(fields["feasibleNodes"])
                 return result
+            elif _FAILED in line:
+                return Decision(has_failed=True)
             elif _UNSCHEDULABLE in line:
                 result.message = fields["err"].replace('\\"', '"')
                 return result

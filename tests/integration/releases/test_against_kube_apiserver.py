@@ -1,13 +1,10 @@
 """An emulated release answers as the kube-apiserver of that release does."""
 
-import subprocess
-
 import pytest
 
 from pybernetes.machinery import releases
-from tests.support import kube_apiserver, release_probes
-from tests.support.apiserver_process import ApiServerProcess
-from tests.support.waiting import until
+from tests.support import release_probes
+from tests.support.kube_apiserver import Reference
 
 pytestmark = pytest.mark.needs("kube-apiserver", "etcd")
 
@@ -21,15 +18,6 @@ UNGATED_STATUS = {
     "core.v1.ResourceHealth.message",
 }
 """Before 1.33, Kubernetes overlooks these gated fields in status updates; see docs/versions.md."""
-
-
-class Reference(ApiServerProcess):
-    def start_apiserver(self):
-        command = kube_apiserver.command(kube_apiserver.program(), self)
-        with (self.directory / "apiserver.log").open("ab") as log:
-            self._running["apiserver"] = subprocess.Popen(command, stdout=log, stderr=log)
-        self._wait_for_port("apiserver", self.port)
-        until(lambda: self.request("GET", "/readyz")[0], 200)
 
 
 @pytest.fixture(scope="module")
