@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pybernetes.api.core_v1 import Event, Service
 from pybernetes.machinery.resource import Json
 
-from .findings import ERROR, WARNING, Ref, kubectl
+from .findings import ERROR, WARNING, Ref, Severity, kubectl
 from .inquiry import EVENT_LIFETIME, Cause, Inquiry, condition, last_seen, last_transition
 from .snapshot import WebhookFailure, is_ready
 
@@ -78,7 +78,8 @@ def _cause(failure: WebhookFailure, kind: str, service: Ref | None) -> Cause:
             "ConversionFailed",
             f"Calls to the conversion webhook of {owner.title} fail.",
         )
-    chain, severity = (owner, *filter(None, [service])), WARNING if is_ignored else ERROR
+    chain = (owner, *filter(None, [service]))
+    severity: Severity = WARNING if is_ignored else ERROR
     return Cause(
         reason, summary, chain, evidence, step, severity, is_shared=True, is_contained=True
     )
