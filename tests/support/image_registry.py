@@ -53,6 +53,10 @@ class ImageRegistry(HttpServer):
         self.rate_limited: Callable[[ReceivedRequest], bool] = lambda _request: False
         """Whether a request gets 429."""
         self.retry_after = ""
+        self.error_for: Callable[[ReceivedRequest], int] = lambda _request: 0
+        """The error status that a request gets; 0 for none."""
+        self.redirects_manifests = False
+        """Whether manifests are redirected like blobs."""
         self.requests: list[ReceivedRequest] = []
 
     @property
@@ -80,7 +84,9 @@ class _Handler(Handler):
         """Serve a token, manifest or blob."""
         request = ReceivedRequest(self.command, self.path, self.headers.get("Authorization", ""))
         self.owner.requests.append(request)
-        if self.path.startswith("/token?"):
+        if status := self.owner.error_for(request):
+            self._send_error(status, "UNKNOWN", "out of order")
+        elif self.path.startswith("/token?"):
             self._send_token(request)
         elif self.owner.rate_limited(request):
             self._send_error(429, "TOOMANYREQUESTS", "pull quota exceeded")
@@ -88,7 +94,7 @@ class _Handler(Handler):
             self._send_error(401, "UNAUTHORIZED", "authentication required")
         elif (match := PATH.fullmatch(self.path.removesuffix(SIGNED))) is None:
             self._send(200, b"{}")
-        elif match[2] == "manifests":
+        elif match[2] == "manifests" and not self.owner.redirects_manifests:
             digest = self.owner.tags.get(f"{match[1]}:{match[3]}", match[3])
             self._send_content(digest, "manifest unknown")
         elif self.owner.blob_redirect_url:

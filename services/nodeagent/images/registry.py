@@ -4,7 +4,8 @@ Content fetched by digest is verified here or, for layers, by the unpacker. An a
 challenge is met with the given login, either directly or through the token service; neither the
 login nor its token is sent to a redirect target on another host.
 
-Source: OCI distribution specification; distribution, docs/spec/auth.
+Source: OCI distribution specification; distribution, docs/spec/auth; containerd,
+core/remotes/docker/resolver.go.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import Any
+from typing import Any, Final
 
 import aiohttp
 from yarl import URL
@@ -26,6 +27,7 @@ from pybernetes.component.http_proxy import proxy_middleware
 from pybernetes.component.logs import get_logger
 from pybernetes.component.trust import client_context
 
+from ..core.images.go_json import fields, first_value
 from ..core.images.manifests import ACCEPTED, Blob, ImageError, digest_of
 from ..core.images.pull_credentials import Login
 from ..core.images.references import HUB, Reference
@@ -35,17 +37,18 @@ DOCUMENT_BYTES_MAX = 4 << 20
 """The size limit of a manifest or config, as in registries."""
 CONNECT_TIMEOUT_S, READ_TIMEOUT_S = 10.0, 60.0
 TRIES, RETRY_S = 5, 0.2
-"""Retries of a stalled download, with exponential backoff."""
+"""Retries of a failed request or a stalled download, with exponential backoff."""
 PAUSE_MAX_S = 10.0
-"""The longest Retry-After that a download waits for; a longer one fails the pull."""
+"""The longest Retry-After that a request waits for; a longer one fails the pull."""
 RETRY_AFTER_MAX_S = 6 * 3600.0
 """A longer Retry-After is cut to this, the period of Docker Hub's limit."""
 READ_BYTES = 1 << 20
 CLIENT = "pybernetes"
 PARTIAL, BAD_REQUEST, UNAUTHORIZED, FORBIDDEN, NOT_FOUND = 206, 400, 401, 403, 404
-TOO_MANY_REQUESTS, SERVER_ERROR = 429, 500
+METHOD_NOT_ALLOWED, REQUEST_TIMEOUT, TOO_MANY_REQUESTS, SERVER_ERROR = 405, 408, 429, 500
 NETWORK_ERRORS = (aiohttp.ClientError, TimeoutError, OSError)
-
+_BROKEN: Final = (aiohttp.ClientPayloadError, aiohttp.ServerDisconnectedError)
+_PARAMETER: Final = re.compile(r'(\w+)=(?:"((?:\\.|[^"\\])*)"|([^\s,"]+))')
 
 log = get_logger("registry")
 
@@ -101,6 +104,7 @@ class Registry:
         self._session = session
         self._image = image
         self._login = login
+        self._is_mirror = host != image.registry
         host = HUB_HOST if host == HUB else host
         self._addresses = [f"{scheme}://{host}" for scheme in ("https", "http")]
         if not is_insecure:
@@ -113,9 +117,11 @@ class Registry:
 
     async def digest(self, version: str) -> str:
         """Return a manifest's digest; empty if the registry does not report it."""
-        headers = {"Accept": ", ".join(ACCEPTED)}
-        async with self._checked_request("HEAD", f"manifests/{version}", headers) as response:
-            return response.headers.get("Docker-Content-Digest", "")
+        try:
+            _, digest = await self._fetch("HEAD", f"manifests/{version}", ", ".join(ACCEPTED))
+        except _MethodNotAllowed:
+            _, digest = await self.manifest(version)
+        return digest
 
     async def configuration(self, blob: Blob) -> Any:
         """Return an image's configuration. Raises ImageError."""
@@ -146,37 +152,41 @@ class Registry:
                         raise aiohttp.ClientPayloadError("the connection was closed")
             except RateLimited as error:
                 tries += 1
-                if tries >= TRIES or error.retry_after_s > PAUSE_MAX_S:
-                    raise
-                await asyncio.sleep(max(error.retry_after_s, RETRY_S * 2**tries))
+                await _wait_out(error, tries)
             except NETWORK_ERRORS as error:
                 tries = 1 if done > before else tries + 1
-                if tries == TRIES:
+                if tries >= TRIES:
                     text = f"{blob.digest} was truncated after {done} of {blob.size} bytes"
                     raise ImageError(f"{text}: {_reason(error)}") from error
                 await asyncio.sleep(RETRY_S * 2**tries)
 
     async def _document(self, path: str, accept: str, expected: str) -> tuple[Any, str]:
-        async with self._checked_request("GET", path, {"Accept": accept}) as response:
-            data = await _body(response, path)
+        data, _ = await self._fetch("GET", path, accept)
         digest = digest_of(data)
         if expected.startswith("sha256:") and digest != expected:
             raise ImageError(f"{path} has the wrong digest {digest}")
         try:
-            return json.loads(data), digest
+            return json.loads(data.decode("utf-8-sig", "replace")), digest
         except ValueError as error:
             raise ImageError(f"{path} is not JSON: {error}") from error
 
-    @asynccontextmanager
-    async def _checked_request(
-        self, method: str, path: str, headers: dict[str, str]
-    ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Like `_request`, but raise ImageError for network errors."""
-        try:
-            async with self._request(method, path, headers) as response:
-                yield response
-        except NETWORK_ERRORS as error:
-            raise ImageError(f"{self._image.registry}: {_reason(error)}") from error
+    async def _fetch(self, method: str, path: str, accept: str) -> tuple[bytes, str]:
+        """Return a body and its reported digest, retrying temporary errors. Raises ImageError."""
+        tries = 0
+        while True:
+            tries += 1
+            try:
+                async with self._request(method, path, {"Accept": accept}) as response:
+                    digest = response.headers.get("Docker-Content-Digest", "")
+                    return await _body(response, path), digest
+            except RateLimited as error:
+                await _wait_out(error, tries)
+            except NETWORK_ERRORS as error:
+                is_temporary = isinstance(error, (_TemporaryError, *_BROKEN))
+                # after a mirror that is out of order, the next host is tried instead
+                if not is_temporary or tries >= TRIES or self._is_mirror:
+                    raise ImageError(f"{self._image.registry}: {_reason(error)}") from error
+                await asyncio.sleep(RETRY_S * 2**tries)
 
     @asynccontextmanager
     async def _request(
@@ -200,10 +210,11 @@ class Registry:
                     method, url, headers={**headers, **authorization}
                 )
         async with response:
-            if not (response.ok or is_registry or response.status == TOO_MANY_REQUESTS):
-                raise _TemporaryError(f"{response.url.host}: {response.status} {response.reason}")
             if response.status >= BAD_REQUEST:
-                raise await _error_from(response, self._image)
+                error = await _error_from(response, self._image)
+                if is_registry or isinstance(error, RateLimited) or path.startswith("manifests/"):
+                    raise error
+                raise _TemporaryError(f"{response.url.host}: {error}")  # a signed URL may expire
             yield response
 
     async def _send(
@@ -233,7 +244,7 @@ class Registry:
         bearer = [each for each in challenges if each.lower().startswith("bearer ")]
         if not bearer:
             return _basic(login) if login and login.password else {}
-        challenge = dict(re.findall(r'(\w+)="([^"]*)"', bearer[0]))
+        challenge = parameters_of(bearer[0])
         realm = URL(challenge.get("realm", ""))
         if realm.scheme not in ("http", "https"):
             raise ImageError(f"{self._image.registry} requires a token, but names no realm")
@@ -255,20 +266,39 @@ class Registry:
             request = self._session.post(realm, data=form)
         else:
             headers = _basic(login) if login else {}
-            query = realm.update_query(params)
+            query = realm.update_query({**params, "scope": params["scope"].split()})
             request = self._session.get(query, headers=headers)
         async with request as response:
             if response.status >= BAD_REQUEST:
                 raise await _error_from(response, self._image)
             try:
-                body = json.loads(await _body(response, f"the token of {realm}"))
-                return str(body.get("token") or body["access_token"])
-            except (ValueError, KeyError, AttributeError) as error:
-                raise ImageError(f"{realm} returned no token") from error
+                body = fields(first_value(await _body(response, f"the token of {realm}")))
+            except ValueError as error:
+                raise ImageError(f"{realm} returned no token: {error}") from error
+        if not isinstance(token := body.get("access_token") or body.get("token"), str) or not token:
+            raise ImageError(f"{realm} returned no token")
+        return token
 
 
 class _TemporaryError(aiohttp.ClientError):
     """A temporary error from the registry or its redirect target."""
+
+
+class _MethodNotAllowed(ImageError):
+    """The response 405, which some registries give to HEAD."""
+
+
+async def _wait_out(limit: RateLimited, tries: int) -> None:
+    """Wait before the next try, or raise the error if there is none."""
+    if tries >= TRIES or limit.retry_after_s > PAUSE_MAX_S:
+        raise limit
+    await asyncio.sleep(max(limit.retry_after_s, RETRY_S * 2**tries))
+
+
+def parameters_of(challenge: str) -> dict[str, str]:
+    """Return the parameters of a WWW-Authenticate header, by lower-case name."""
+    found = _PARAMETER.findall(challenge)
+    return {name.lower(): re.sub(r"\\(.)", r"\1", quoted) or bare for name, quoted, bare in found}
 
 
 def is_loopback(registry: str) -> bool:
@@ -329,9 +359,10 @@ async def _error_from(response: aiohttp.ClientResponse, image: Reference) -> Exc
         wait = f", retry after {wait_s:.0f} s" if wait_s else ""
         limit = f"{response.url.host} limits the rate of pulls (429 Too Many Requests{wait})"
         return RateLimited(f"{limit}: {text}", wait_s)
-    if response.status >= SERVER_ERROR:
+    if response.status >= SERVER_ERROR or response.status == REQUEST_TIMEOUT:
         return _TemporaryError(f"{response.status}: {text}")
-    return ImageError(f"{image.registry}: {text}")
+    kind = _MethodNotAllowed if response.status == METHOD_NOT_ALLOWED else ImageError
+    return kind(f"{image.registry}: {text}")
 
 
 def _reason(error: BaseException) -> str:

@@ -329,8 +329,9 @@ async def test_layers_may_be_empty_or_lack_their_final_padding(
 
 
 async def test_no_request_is_sent_with_a_limited_login_before_retry_after(
-    store: Store, registry_: ImageRegistry
+    store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(registry, "RETRY_S", 0.001)
     one, other = (parse(registry_.add(f"{each}:1", image())) for each in ("one", "other"))
     registry_.logins, registry_.rate_limited = {"ann:secret"}, lambda each: not each.authorization
     puller = Puller(store, "x86_64")
@@ -339,7 +340,7 @@ async def test_no_request_is_sent_with_a_limited_login_before_retry_after(
             await puller.pull(one, ())
     with pytest.raises(ImageError, match="retry after 600 s"):
         await puller.pull(other, ())
-    assert len(registry_.requests) == 2
+    assert len(registry_.requests) == registry.TRIES + 1
     registry_.rate_limited = lambda _: False
     assert await puller.pull(other, [Login("ann", "secret")]) == store.find(str(other))
 

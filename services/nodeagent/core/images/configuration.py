@@ -9,6 +9,8 @@ from typing import Any
 
 from pybernetes.primitives.dataclass import dataclass
 
+from .go_json import fields
+
 STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
@@ -30,16 +32,15 @@ class Configuration:
 
 def configuration(tree: Any) -> Configuration:
     """Parse an image config; missing or malformed fields count as unset."""
-    raw = tree.get("config") if isinstance(tree, Mapping) else None
-    config: Mapping[str, Any] = raw if isinstance(raw, Mapping) else {}
-    volumes = config.get("Volumes")
+    config = fields(fields(tree).get("config"))
+    volumes = config.get("volumes")
     return Configuration(
-        entrypoint=_strings(config.get("Entrypoint")),
-        command=_strings(config.get("Cmd")),
-        env=dict(each.partition("=")[::2] for each in _strings(config.get("Env")) if "=" in each),
-        working_dir=str(config.get("WorkingDir") or ""),
-        user=str(config.get("User") or ""),
-        stop_signal=_signal(str(config.get("StopSignal") or "")),
+        entrypoint=_strings(config.get("entrypoint")),
+        command=_strings(config.get("cmd")),
+        env=dict(each.partition("=")[::2] for each in _strings(config.get("env")) if "=" in each),
+        working_dir=str(config.get("workingdir") or ""),
+        user=str(config.get("user") or ""),
+        stop_signal=_signal(str(config.get("stopsignal") or "")),
         volumes=tuple(sorted(volumes)) if isinstance(volumes, Mapping) else (),
     )
 
@@ -59,7 +60,8 @@ def anonymous_volumes(image: Configuration, mounted: Sequence[str]) -> list[str]
 
 
 def _strings(value: Any) -> tuple[str, ...]:
-    return tuple(map(str, value)) if isinstance(value, list) else ()
+    items = value if isinstance(value, list) else ()
+    return tuple("" if each is None else str(each) for each in items)
 
 
 def _signal(text: str) -> str:

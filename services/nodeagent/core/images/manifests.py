@@ -11,6 +11,7 @@ from typing import Any
 from pybernetes.formats.platforms import normalise
 from pybernetes.primitives.dataclass import dataclass
 
+from .go_json import fields
 from .references import DIGEST
 
 ACCEPTED = (
@@ -63,46 +64,46 @@ def check_layer_count(count: int) -> None:
 
 def choose(document: Any, machine: str) -> Blob | None:
     """Select the platform's manifest from an image index; None if `document` is no index."""
-    entries = _mapping(document).get("manifests")
-    if entries is None:
+    tree = _mapping(document)
+    entries = [_mapping(each) for each in _sequence(tree.get("manifests", []))]
+    if not entries and ("config" in tree or "manifests" not in tree):
         return None
     architecture, variant = normalise(machine)
     candidates = []
-    for each in _sequence(entries):
-        platform = _mapping(each.get("platform") or {"os": "linux", "architecture": architecture})
+    for each in filter(None, entries):
+        if not (platform := _mapping(each.get("platform"))):
+            candidates.append(((False, ""), each))  # it fits every machine, as a last resort
+            continue
         entry_architecture, entry_variant = normalise(
-            str(platform.get("architecture")), str(platform.get("variant") or "")
+            str(platform.get("architecture")), str(platform.get("variant", ""))
         )
-        if (platform.get("os"), entry_architecture) == (
-            "linux",
-            architecture,
-        ) and entry_variant <= variant:
-            candidates.append((entry_variant or variant, _blob(each)))
+        is_linux = str(platform.get("os") or "linux").lower() == "linux"
+        if is_linux and entry_architecture == architecture and entry_variant <= variant:
+            candidates.append(((True, entry_variant or variant), each))
     if not candidates:
-        platforms = sorted({_platform(each) for each in entries} - {"unknown/unknown"})
+        platforms = sorted({_platform(each) for each in entries if each} - {"unknown/unknown"})
         raise ImageError(
             f"no match for platform in manifest: it has {', '.join(platforms) or 'nothing'}, and"
             f" this machine is linux/{architecture}"
         )
-    best = max(entry_variant for entry_variant, _ in candidates)
-    return next(blob for entry_variant, blob in candidates if entry_variant == best)
+    return _blob(max(candidates, key=lambda each: each[0])[1])
 
 
 def parse(document: Any) -> Manifest:
     """Parse an image manifest. Raises ImageError if it is invalid or has too many layers."""
     tree = _mapping(document)
-    if tree.get("schemaVersion") == 1:
+    if tree.get("schemaversion") == 1:
         raise ImageError("manifest schema version 1 is not supported")
-    if "config" not in tree or "layers" not in tree:
-        raise ImageError("the manifest lacks config or layers")
-    layers = tuple(_blob(each) for each in _sequence(tree["layers"]))
+    if "config" not in tree:
+        raise ImageError("the manifest lacks a config")
+    layers = tuple(_blob(each) for each in _sequence(tree.get("layers", [])))
     check_layer_count(len(layers))
     return Manifest(_blob(tree["config"]), layers)
 
 
 def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
     """Return the digests of the uncompressed layers from an image config, base layer first."""
-    raw_ids = _mapping(_mapping(config).get("rootfs") or {}).get("diff_ids") or []
+    raw_ids = _mapping(_mapping(config).get("rootfs")).get("diff_ids", [])
     ids = tuple(_digest(each) for each in _sequence(raw_ids))
     if len(ids) != layers:
         raise ImageError(
@@ -125,16 +126,17 @@ def digest_of(data: bytes) -> str:
 
 
 def _platform(entry: Any) -> str:
-    platform = _mapping(entry).get("platform") or {}
+    platform = _mapping(entry.get("platform"))
     variant = f"/{platform['variant']}" if platform.get("variant") else ""
     return f"{platform.get('os')}/{platform.get('architecture')}{variant}"
 
 
 def _blob(tree: Any) -> Blob:
-    size = _mapping(tree).get("size")
+    descriptor = _mapping(tree)
+    size = descriptor.get("size")
     if not isinstance(size, int) or size < 0:
         raise ImageError(f"invalid size {size!r} in the manifest")
-    return Blob(_digest(tree.get("digest")), size)
+    return Blob(_digest(descriptor.get("digest")), size)
 
 
 def _digest(text: Any) -> str:
@@ -144,9 +146,9 @@ def _digest(text: Any) -> str:
 
 
 def _mapping(tree: Any) -> Mapping[str, Any]:
-    if not isinstance(tree, Mapping):
+    if not isinstance(tree, Mapping | None):
         raise ImageError("the manifest is malformed")
-    return tree
+    return fields(tree)
 
 
 def _sequence(tree: Any) -> Sequence[Any]:

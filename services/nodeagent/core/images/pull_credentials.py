@@ -14,6 +14,7 @@ from typing import Any
 
 from pybernetes.primitives.dataclass import dataclass
 
+from .go_json import fields, first_value
 from .references import HUB, Reference
 
 HUB_LOGIN = f"index.{HUB}"
@@ -67,8 +68,9 @@ class DockerConfig:
 
 def docker_config(data: bytes) -> DockerConfig:
     """Parse Docker's config.json. Raises ValueError, with a message that quotes no secret."""
-    tree = _members(_json(data) if data.strip() else None, "the file")
-    helpers = _object(tree.get("credhelpers"), "credHelpers")
+    tree = _members(first_value(data) if data.strip() else None, "the file")
+    named = _object(tree.get("credhelpers"), "credHelpers")
+    helpers = {url: "" if each is None else each for url, each in named.items()}
     default = tree.get("credsstore") or ""
     for name in (default, *helpers.values()):
         if not isinstance(name, str) or "/" in name or not name.isprintable():
@@ -84,11 +86,11 @@ def helper_server(image: Reference) -> str:
 
 def helper_logins(output: bytes) -> tuple[Login, ...]:
     """Parse the output of a credential helper's `get`. Raises ValueError."""
-    members = _members(_json(output), "it")
-    user, secret = members.get("username") or "", members.get("secret")
+    members = _members(first_value(output), "it")
+    user, secret = members.get("username", ""), members.get("secret", "")
     if not (isinstance(user, str) and isinstance(secret, str)):
-        raise ValueError("it lacks Username or Secret")
-    if user == TOKEN_USER:
+        raise ValueError("Username or Secret is not a string")
+    if user == TOKEN_USER and secret:
         return (Login(token=secret, is_of_node=True),)
     return (Login(user, secret, is_of_node=True),) if secret else ()
 
@@ -101,8 +103,7 @@ def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, 
     logins: dict[str, tuple[Login, ...]] = {}
     for data in secrets:
         for url, entry in _entries(data).items():
-            login = _login(entry) if isinstance(entry, Mapping) else None
-            if login is not None:
+            if login := _login(fields(entry)):
                 key = _key(url)
                 logins[key] = (*logins.get(key, ()), login)
     return logins
@@ -138,10 +139,10 @@ def _entries(data: Mapping[str, bytes]) -> Mapping[str, Any]:
     """Return the entries of a `.dockerconfigjson` or legacy `.dockercfg` secret."""
     try:
         if ".dockerconfigjson" in data:
-            tree = json.loads(data[".dockerconfigjson"]).get("auths")
+            tree = fields(json.loads(data[".dockerconfigjson"])).get("auths")
         else:
             tree = json.loads(data.get(".dockercfg", b"{}"))
-    except (ValueError, AttributeError):
+    except ValueError:
         return {}
     return tree if isinstance(tree, Mapping) else {}
 
@@ -174,15 +175,6 @@ def _docker_key(url: str) -> str:
     return HUB if key == HUB_LOGIN else key
 
 
-def _json(data: bytes) -> Any:
-    try:
-        return json.loads(data)
-    except json.JSONDecodeError as error:
-        raise ValueError(f"invalid JSON: {error}") from None
-    except (UnicodeDecodeError, RecursionError):
-        raise ValueError("invalid JSON") from None
-
-
 def _object(tree: Any, name: str) -> Mapping[str, Any]:
     if tree is not None and not isinstance(tree, Mapping):
         raise ValueError(f"{name} is not a JSON object")
@@ -190,8 +182,7 @@ def _object(tree: Any, name: str) -> Mapping[str, Any]:
 
 
 def _members(tree: Any, name: str) -> dict[str, Any]:
-    """Return an object's members by lower-case name, since Go ignores the case."""
-    return {key.lower(): value for key, value in _object(tree, name).items()}
+    return fields(_object(tree, name))
 
 
 def _matches(key: str, name: str) -> bool:

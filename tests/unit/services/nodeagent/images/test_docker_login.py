@@ -82,7 +82,7 @@ async def test_a_helper_may_have_an_identity_token_or_no_login(configure):
         ({"credsStore": "gone"}, "", "docker-credential-gone is not on the node agent's PATH"),
         ({"credsStore": "test"}, f"{ECHO_SERVER}; echo {SECRET} >&2; exit 3", "exited with code 3"),
         ({"credsStore": "test"}, f"echo {SECRET}", "invalid response: invalid JSON"),
-        ({"credsStore": "test"}, "echo {}", "lacks Username or Secret"),
+        ({"credsStore": "test"}, """echo '{"Secret": 1}'""", "is not a string"),
         ({"credsStore": "test"}, f"yes {SECRET}", "longer than"),
         ({"credsStore": "../test"}, "", "is not the name of a credential helper"),
         ({"auths": {HUB: auth(SECRET)}}, "", "has no user:password"),

@@ -4,7 +4,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pybernetes.services.nodeagent.images.registry import RETRY_AFTER_MAX_S, retry_after_s
+from pybernetes.services.nodeagent.images.registry import (
+    RETRY_AFTER_MAX_S,
+    parameters_of,
+    retry_after_s,
+)
 
 
 @pytest.mark.parametrize(
@@ -20,3 +24,9 @@ from pybernetes.services.nodeagent.images.registry import RETRY_AFTER_MAX_S, ret
 )
 def test_retry_after_has_seconds_or_a_date(header, wait_s):
     assert retry_after_s(header, datetime(2026, 1, 1, tzinfo=UTC)) == wait_s
+
+
+def test_a_challenge_may_have_any_case_bare_values_and_escapes():
+    challenge = r'Bearer Realm="https://a/t?b=c,d", service=hub,scope="x \"y\""'
+    expected = {"realm": "https://a/t?b=c,d", "service": "hub", "scope": 'x "y"'}
+    assert parameters_of(challenge) == expected

@@ -128,7 +128,7 @@ def test_platforms_are_normalised_as_in_containerd(machine, architecture, baseli
     [
         ([], "manifest is malformed"),
         ({"schemaVersion": 1}, "schema version 1"),
-        ({"config": {}}, "lacks config or layers"),
+        ({"config": None}, "lacks a config"),
         (
             {"config": {"digest": "md5:1", "size": 1}, "layers": []},
             "'md5:1' is not a supported digest",
