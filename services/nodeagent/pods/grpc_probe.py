@@ -13,6 +13,7 @@ from ..boundaries import raise_if_exhausted
 from ..runtime.connections import SocketFor, reachable
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
+_STATUS_NAMES = {y: x for x, y in health_pb2.HealthCheckResponse.ServingStatus.items()}
 
 
 async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
@@ -44,5 +45,5 @@ async def _check(action: GRPCAction, address: str, target: str) -> str:
             return f"error: health rpc probe failed: {error.details()}"
     if response.status == SERVING:
         return ""
-    name = health_pb2.HealthCheckResponse.ServingStatus.Name(response.status)
+    name = _STATUS_NAMES.get(response.status, response.status)
     return f'service unhealthy (responded with "{name}")'

@@ -7,6 +7,7 @@ repeated Content-Length. Source: Kubernetes, pkg/probe/http/http.go and request.
 
 import asyncio
 import os
+import re
 import ssl
 from contextlib import suppress
 from dataclasses import replace
@@ -28,11 +29,11 @@ REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
 REDIRECT_CHARACTERS_MAX: Final = 16 << 10
 """Differs: a redirect between longer URLs is not followed, since `urljoin` keeps the last 128."""
-FINAL: Final = 200
-"""The lowest final HTTP status; lower ones are informational and precede the final response."""
-BODILESS: Final = (204, 304)
-END_OF_HEAD: Final = b"\r\n\r\n"
-LAST_CHUNK: Final = b"0\r\n\r\n"
+INFORMATIONAL: Final = frozenset(range(100, 200)) - {101}
+"""The statuses that precede the final response."""
+BODILESS: Final = frozenset((*range(100, 200), 204, 304))
+_STATUS_LINE: Final = re.compile(r"HTTP/([0-9]\.[0-9]) +([0-9]{3})(?: .*)?")
+_FIELD: Final = re.compile(r"([-!#$%&'*+.^_`|~0-9A-Za-z ]+):([^\x00-\x08\x0a-\x1f\x7f]*)")
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 NOT_TLS_REASONS: Final = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE")
 """The OpenSSL error reasons for a non-TLS response."""
@@ -88,7 +89,10 @@ async def get(
                 return response
             if len(url) + len(response.location) > REDIRECT_CHARACTERS_MAX:
                 return response
-            url = urljoin(url, response.location)
+            location = quote(response.location, safe=f"{URL_SAFE_CHARS}#", encoding="latin-1")
+            if urlsplit(location).scheme:  # only a relative redirect keeps the probe's Host
+                headers.pop("Host", None)
+            url = urljoin(url, location)
             if urlsplit(url).hostname != urlsplit(first).hostname:
                 return response
     except ssl.SSLError as error:
@@ -127,13 +131,16 @@ async def _request(socket_for: SocketFor, url: str, headers: dict[str, str]) -> 
         lines += [f"{name}: {value}" for name, value in ({"Host": parts.netloc} | headers).items()]
         if not writer.is_closing():  # uvloop refuses a write after a reset
             writer.write("\r\n".join([*lines, "Connection: close", "", ""]).encode())
-        response = _parse_head(await reader.readuntil(END_OF_HEAD))
-        while response.status < FINAL:
-            response = _parse_head(await reader.readuntil(END_OF_HEAD))
+        response = await _read_head(reader)
+        while response.status in INFORMATIONAL:
+            response = await _read_head(reader)
         with suppress(OSError):  # the status is already known
-            body = await _read_body(reader, response.body_bytes)
+            if response.is_chunked:
+                body = await _read_chunks(reader)
+            else:
+                body = await _read_body(reader, response.body_bytes)
             if response.status in WARNING:
-                response = replace(response, body=_unchunked(body) if response.is_chunked else body)
+                response = replace(response, body=body)
         return response
     finally:
         await _close(writer)
@@ -154,35 +161,59 @@ async def _read_body(reader: asyncio.StreamReader, size: int | None) -> bytes:
     """Read a body, up to BODY_BYTES_MAX."""
     limit = BODY_BYTES_MAX if size is None else min(size, BODY_BYTES_MAX)
     data = b""
-    while len(data) < limit and not (size is None and data.endswith(LAST_CHUNK)):
-        chunk = await reader.read(limit)
-        if not chunk:
-            break
+    while len(data) < limit and (chunk := await reader.read(limit - len(data))):
         data += chunk
     return data
 
 
-def _unchunked(data: bytes) -> bytes:
-    body = b""
+async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
+    data = b""
     with suppress(ValueError):  # the body was truncated
-        while size := int(data.partition(b"\r\n")[0], 16):
-            data = data.partition(b"\r\n")[2]
-            body, data = body + data[:size], data[size + 2 :] if size > 0 else b""
-    return body
+        while (size := int((await reader.readline()).partition(b";")[0], 16)) > 0:
+            data += await _read_body(reader, size)
+            if len(data) >= BODY_BYTES_MAX:
+                break
+            await reader.readline()
+    return data[:BODY_BYTES_MAX]
 
 
-def _parse_head(head: bytes) -> Response:
-    first, *rest = head.decode("latin-1").split("\r\n")
-    version, _, status = first.partition(" ")
-    if not version.startswith("HTTP/1.") or not status[:3].isdigit():
+async def _read_head(reader: asyncio.StreamReader) -> Response:
+    """Read a head, whose lines may also end in a bare LF. Raises ValueError where Go fails."""
+    first = await _read_line(reader)
+    if not (status := _STATUS_LINE.fullmatch(first)):
         raise ValueError(f'malformed HTTP response "{first}"')
-    fields: dict[str, str] = {}
-    for line in rest:
-        name, _, value = line.partition(":")
-        fields.setdefault(name.lower(), value.strip())
-    size = "0" if int(status[:3]) in BODILESS else fields.get("content-length")
-    location, is_chunked = fields.get("location", ""), fields.get("transfer-encoding") == "chunked"
-    return Response(int(status[:3]), location, None if size is None else int(size), is_chunked)
+    lines: list[str] = []
+    size = 0
+    while line := await _read_line(reader):
+        if (size := size + len(line)) > HEAD_BYTES_MAX:
+            raise ValueError(f"server response headers exceeded {HEAD_BYTES_MAX} bytes")
+        if line[0] in " \t" and lines:
+            lines[-1] += f" {line.strip()}"
+        else:
+            lines.append(line)
+    return _parse_head(status[1], int(status[2]), lines)
+
+
+async def _read_line(reader: asyncio.StreamReader) -> str:
+    return (await reader.readuntil(b"\n"))[:-1].removesuffix(b"\r").decode("latin-1")
+
+
+def _parse_head(version: str, status: int, lines: list[str]) -> Response:
+    fields: dict[str, list[str]] = {}
+    for line in lines:
+        if line[0] == " " or not (field := _FIELD.fullmatch(line)):
+            raise ValueError(f'malformed MIME header line: "{line}"')
+        fields.setdefault(field[1].lower(), []).append(field[2].strip(" \t"))
+    encodings = fields.get("transfer-encoding", []) if version >= "1.1" else []
+    if [each.lower() for each in encodings] not in ([], ["chunked"]):
+        raise ValueError(f'unsupported transfer encoding: "{", ".join(encodings)}"')
+    size = ", ".join(dict.fromkeys(fields.get("content-length", ())))
+    if "content-length" in fields and not size.isdecimal():
+        raise ValueError(f'bad Content-Length "{size}"')
+    location = fields.get("location", [""])[0]
+    if status in BODILESS:
+        return Response(status, location, 0)
+    return Response(status, location, int(size) if size else None, bool(encodings))
 
 
 def _describe_error(error: Exception, url: str) -> str:

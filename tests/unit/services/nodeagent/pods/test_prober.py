@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+import grpc
 import msgspec
 import pytest
 
@@ -118,6 +119,64 @@ async def test_a_redirect_is_followed_on_the_same_host_only() -> None:
         success, output = await probe({"httpGet": {"port": port}})
         assert not success
         assert output.endswith("stopped after 10 redirects")
+
+
+@pytest.mark.parametrize(
+    ("response", "error"),
+    [
+        (b"HTTP/1.1 200 OK\nContent-Length: 2\n\nok", ""),
+        (b"HTTP/1.0  200\r\n\n", ""),
+        (b"HTTP/2.0 200 OK\r\nA : b\r\nC: d\r\n\te\r\n\r\n", ""),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n" + EMPTY, ""),
+        (b"HTTP/1.0 200 OK\r\nTransfer-Encoding: gzip\r\n\r\n", ""),
+        (b"HTTP/1.1 101 Switching Protocols\r\n\r\n", "statuscode: 101"),
+        (b"HTTP/1.1 2000 OK\r\n\r\n", "malformed HTTP response"),
+        (b"HTTP/1.1 200 OK\r\nhealthy\r\n\r\n", "malformed MIME header"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n" + EMPTY, "bad Content-Length"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "bad Content-Length"),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip\r\n\r\n", "unsupported transfer"),
+    ],
+)
+async def test_a_response_is_accepted_if_go_accepts_it(response: bytes, error: str) -> None:
+    async with serving(response) as (port, _):
+        success, output = await probe({"httpGet": {"port": port}})
+    assert success == (not error)
+    assert error in output
+
+
+async def test_a_location_is_escaped_and_chunks_may_have_extensions() -> None:
+    first = "HTTP/1.1 302 Found\r\nLocation: /é b\r\n".encode() + EMPTY
+    second = b"HTTP/1.1 300 X\r\nTransfer-Encoding: Chunked\r\n" + EMPTY + b"2;a\r\nok\r\n0\r\n\r\n"
+    async with serving(first, second) as (port, requests):
+        _, output = await probe({"httpGet": {"port": port}})
+    assert requests[1].startswith("GET /%C3%A9%20b HTTP/1.1")
+    assert output.endswith("body: ok")
+
+
+@pytest.mark.parametrize(
+    ("response", "output"),
+    [
+        (b"\x08\x01\x10\x05", ""),
+        (b"", 'service unhealthy (responded with "UNKNOWN")'),
+        (b"\x08\x09", 'service unhealthy (responded with "9")'),
+        (b"\xff", "error: health rpc probe failed: "),
+    ],
+    ids=["unknown field", "no field", "unknown status", "invalid"],
+)
+async def test_any_grpc_response_gives_a_result(response: bytes, output: str) -> None:
+    async def check(request: bytes, context: object) -> bytes:
+        return response
+
+    methods = {"Check": grpc.unary_unary_rpc_method_handler(check)}
+    service = grpc.method_handlers_generic_handler("grpc.health.v1.Health", methods)
+    server = grpc.aio.server(handlers=[service])
+    port = server.add_insecure_port(f"{HOST}:0")
+    await server.start()
+    try:
+        success, message = await probe({"grpc": {"port": port}})
+    finally:
+        await server.stop(None)
+    assert (success, message[: len(output)]) == (not output, output)
 
 
 async def test_informational_response_is_skipped() -> None:
