@@ -9,7 +9,7 @@ import random
 import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pybernetes.component.logs import get_logger
 
@@ -28,6 +28,7 @@ FORWARDS_MAX = 1_000
 """Maximum forwarded queries in flight; further ones get SERVFAIL."""
 
 Send = Callable[[bytes], None]
+_Address = tuple[Any, ...]
 
 log = get_logger("dns")
 
@@ -137,7 +138,7 @@ class Forwarder:
         try:
             with self._socket(server[0], kind) as sock:
                 async with asyncio.timeout(request.timeout_s):
-                    return await (_by_tcp if by_tcp else _by_udp)(sock, server, query)
+                    return await (_by_tcp if by_tcp else _by_udp)(sock, _address(server), query)
         except (OSError, EOFError) as error:  # TimeoutError is an OSError
             log.debug("resolver failed", address=server[0], error=repr(error))
             return None
@@ -161,7 +162,14 @@ def _response(verdict: Forward | Chase, response: bytes | None) -> bytes:
     return wire.build_answer(verdict.query, wire.SERVER_FAILURE)
 
 
-async def _by_udp(sock: socket.socket, server: Server, query: bytes) -> bytes:
+def _address(server: Server) -> _Address:
+    """Return a socket address, with the scope of one such as `fe80::1%wlan0`. Raises OSError."""
+    if "%" not in server[0]:
+        return server
+    return socket.getaddrinfo(*server, socket.AF_INET6, flags=socket.AI_NUMERICHOST)[0][4]
+
+
+async def _by_udp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
     sock.connect(server)
     sock.send(query)
     while True:
@@ -170,7 +178,7 @@ async def _by_udp(sock: socket.socket, server: Server, query: bytes) -> bytes:
             return response
 
 
-async def _by_tcp(sock: socket.socket, server: Server, query: bytes) -> bytes:
+async def _by_tcp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
     loop, received = asyncio.get_running_loop(), b""
     await loop.sock_connect(sock, server)
     await loop.sock_sendall(sock, len(query).to_bytes(2) + query)
