@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+import aiohttp
 import orjson
 from aiodocker import Docker as Docker
 from aiodocker.exceptions import DockerError as DockerError
@@ -60,6 +61,8 @@ def connect() -> Docker:
         raise UnusableEngine(Restriction(cause, f"correct or unset it, {OR_PROCESS}")) from error
     # Each followed log holds a connection; at the default of 100, all other calls would wait.
     docker.connector._limit = 0
+    # aiodocker 0.24 keeps aiohttp's default, which ends logs, events and waits after five minutes.
+    docker.session._timeout = aiohttp.ClientTimeout()
     return docker
 
 

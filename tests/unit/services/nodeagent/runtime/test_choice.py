@@ -15,6 +15,7 @@ from pybernetes.services.nodeagent.runtime.choice import (
     recorded_runtime,
 )
 from pybernetes.services.nodeagent.runtime.detect import detect_runtime
+from pybernetes.services.nodeagent.runtime.docker.engine import connect
 
 DOCKER = RuntimeChoice("docker", "Docker runs", engine_answered=True)
 PATIENT_S = 60
@@ -71,6 +72,13 @@ async def test_unresponsive_or_non_docker_server_is_skipped(engine_socket):
 async def test_malformed_docker_host_is_reported(monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "nonsense")
     assert (await detect_runtime()).reason.startswith("DOCKER_HOST or the Docker context cannot")
+
+
+async def test_streams_from_docker_have_no_time_limit(monkeypatch, tmp_path):
+    (path := tmp_path / "docker.sock").touch()
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{path}")
+    async with connect() as docker:
+        assert docker.session.timeout.total is None
 
 
 async def test_all_nodes_keep_the_docker_runtime_while_the_engine_is_down(tmp_path):
