@@ -1,6 +1,7 @@
 """A cluster's container and volume, and commands and files in them."""
 
 import hashlib
+import io
 import json
 import os
 import re
@@ -8,8 +9,9 @@ import secrets
 import shutil
 import subprocess
 import sys
+import tarfile
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -205,7 +207,18 @@ class Container:
 
     def save_logs(self) -> None:
         """Copy the services' logs to the host, where messages point. There may be none yet."""
-        engine.attempt("cp", f"{self.name}:{DATA}/logs", str(self.directory))
+        # Docker's snap cannot write to a hidden directory, such as ~/.pybernetes.
+        command = ("docker", "cp", f"{self.name}:{DATA}/logs", "-")
+        with suppress(subprocess.SubprocessError, tarfile.ReadError):
+            packed = subprocess.run(
+                command, capture_output=True, check=True, timeout=engine.TIMEOUT_S
+            )
+            (logs := self.directory / "logs").mkdir(exist_ok=True)
+            with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
+                for each in archive:
+                    if each.isfile() and (file := archive.extractfile(each)):
+                        (target := logs / Path(each.name).name).touch(each.mode)
+                        target.write_bytes(file.read())
 
 
 class Failed(Exception):

@@ -1,14 +1,15 @@
 """Builds the container's image from deploy/Dockerfile and the installed package."""
 
 import hashlib
+import io
 import json
 import os
 import subprocess
+import tarfile
 import zipfile
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.host_restrictions import Restriction
@@ -47,20 +48,15 @@ def ensure(base: str) -> str:
     if engine.has("image", image):
         return image
     print(f"Building the image {image}. The first build may take minutes.", flush=True)
-    with TemporaryDirectory(prefix="pybernetes-") as scratch:
-        Path(scratch, "deploy").mkdir()
-        for name, content in context.items():
-            Path(scratch, name).write_bytes(content)
-            Path(scratch, name).chmod(0o644)  # the build cache compares modes
-        if trusted := ca_file():  # like a proxy, it is not part of the image's name
-            Path(scratch, "host-ca.pem").write_bytes(Path(trusted).read_bytes())
-        wheel_name = f"pybernetes-{package.version}-py3-none-any.whl"
-        with zipfile.ZipFile(Path(scratch, wheel_name), "w") as archive:
-            for name, content in wheel.items():
-                archive.writestr(name, content)
-        proxies = [each for each in PROXY_VARIABLES if each in os.environ]
-        values = [f"PACKAGE=/src/{wheel_name}", *([f"BASE={base}"] if base else ()), *proxies]
-        _build(image, scratch, values)
+    if trusted := ca_file():  # like a proxy, it is not part of the image's name
+        context["host-ca.pem"] = Path(trusted).read_bytes()
+    wheel_name = f"pybernetes-{package.version}-py3-none-any.whl"
+    with zipfile.ZipFile(packed := io.BytesIO(), "w") as archive:
+        for name, content in wheel.items():
+            archive.writestr(name, content)
+    proxies = [each for each in PROXY_VARIABLES if each in os.environ]
+    values = [f"PACKAGE=/src/{wheel_name}", *([f"BASE={base}"] if base else ()), *proxies]
+    build(image, context | {wheel_name: packed.getvalue()}, values)
     return image
 
 
@@ -97,14 +93,25 @@ def _files(directory: Path) -> Iterator[Path]:
             yield from _files(each) if each.is_dir() else [each]
 
 
-def _build(image: str, directory: str, values: list[str]) -> None:
+def build(image: str, context: dict[str, bytes], values: list[str]) -> None:
+    """Pipe the context to `docker build`; Docker's snap cannot read /tmp. Raises ClusterError."""
+    with tarfile.open(fileobj=(packed := io.BytesIO()), mode="w") as archive:
+        for name, content in context.items():
+            (entry := tarfile.TarInfo(name)).size = len(content)
+            archive.addfile(entry, io.BytesIO(content))
     command = (
         *("docker", "build", "--force-rm", f"--tag={image}"),
         *(f"--build-arg={each}" for each in values),
-        *(f"--file={directory}/{BUILD_FILES[0]}", directory),
+        *(f"--file={BUILD_FILES[0]}", "-"),
     )
     # No timeout: the build downloads a few hundred megabytes.
-    result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    result = subprocess.run(
+        command,
+        input=packed.getvalue(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        check=False,
+    )
     if result.returncode != 0:
         last = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
         failure = Restriction(

@@ -1,6 +1,7 @@
 """The parts of `pybernetes up --in-docker` that need no Docker."""
 
 import asyncio
+import os
 import socket
 
 import pytest
@@ -8,7 +9,7 @@ import pytest
 from pybernetes.cli import in_docker_up, main
 from pybernetes.cli.arguments import without_selection
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
-from pybernetes.operations.in_docker import agent, container, engine, forwarder, ports
+from pybernetes.operations.in_docker import agent, container, engine, forwarder, image, ports
 
 
 @pytest.fixture
@@ -112,6 +113,21 @@ def test_flags_are_passed_to_the_container_unchanged():
     assert sorted(in_docker_up.flags(fields)) == sorted(flags)
     command = ["why", "pod", "--data", "d", "-n", "ns", "web", "--name=two", "--namespace=x"]
     assert without_selection(command) == ["why", "pod", "-n", "ns", "web", "--namespace=x"]
+
+
+def test_docker_needs_no_access_to_the_build_context_or_the_logs(tmp_path, monkeypatch):
+    """Docker's snap can use neither /tmp nor hidden directories."""
+    script = f"""case "$1 $*" in
+        "build "*" -") tar -x -C {tmp_path} ;;
+        "cp "*" -") tar -c -C {tmp_path}/inside logs ;;
+        *) exit 1 ;;
+    esac"""
+    (tmp_path / "docker").write_text(f"#!/bin/sh\n{script}\n")
+    (tmp_path / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    image.build("name", {"inside/logs/store.log": b"ready"}, [])
+    container.of(tmp_path).save_logs()
+    assert (tmp_path / "logs/store.log").read_text() == "ready"
 
 
 @pytest.mark.parametrize("endpoint", ["unix:///run/docker.sock", "tcp://[::1]:2375", ":2375"])
