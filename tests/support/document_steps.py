@@ -3,7 +3,7 @@
 import dataclasses
 import re
 
-BLOCK = re.compile(r"<!-- runs: ([a-z ]+) -->\n```console\n(.*?)```\n", re.DOTALL)
+BLOCK = re.compile(r"<!-- runs: ([a-z ]+) -->\n```(console|sh)\n(.*?)```\n", re.DOTALL)
 PROMPT = re.compile(r"(?:\$|([a-z]+)#) (.*)")
 
 
@@ -26,13 +26,18 @@ class Step:
 
 
 def steps(text: str, name: str) -> list[Step]:
-    """Return the commands of all blocks with the given name, in order."""
+    """Return the commands of all blocks with the given name, in order.
+
+    An `sh` block has only commands, without prompts or output.
+    """
     parsed: list[Step] = []
-    for block in (block for block_name, block in BLOCK.findall(text) if block_name == name):
+    for _, language, block in (each for each in BLOCK.findall(text) if each[0] == name):
         is_continuation = False
         for line in block.splitlines():
             if is_continuation:
                 parsed[-1].command += "\n" + line
+            elif language == "sh":
+                parsed.append(Step(line, []))
             elif prompt := PROMPT.fullmatch(line):
                 parsed.append(Step(prompt[2], [], prompt[1] or ""))
             else:

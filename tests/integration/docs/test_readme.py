@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,19 @@ README = (ROOT / "README.md").read_text()
 @pytest.mark.quick
 @pytest.mark.parametrize("name", ["quick start", "grpc", "demo"])
 def test_the_home_page_has_the_same_commands(name: str) -> None:
-    assert steps((ROOT / "docs/index.md").read_text(), name) == steps(README, name) != []
+    shown = steps((ROOT / "docs/index.md").read_text(), name)
+    commands = [each.command.partition("#")[0].rstrip() for each in shown]
+    assert commands == [each.command for each in steps(README, name)] != []
+
+
+@pytest.mark.quick
+def test_every_command_block_can_be_pasted_into_zsh() -> None:
+    """By default, an interactive zsh has no comments, and fails on a pattern without a match."""
+    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)
+    assert {language for language, _ in blocks} == {"sh", "python"}
+    for script in (text for language, text in blocks if language == "sh"):
+        unquoted = re.sub(r'"[^"!]*"|\\\n', "", script)
+        assert re.findall(r"[^\w\s./:=-]|\s=", unquoted) == [], script
 
 
 @pytest.mark.needs("grpcurl")
@@ -30,7 +43,7 @@ def test_the_grpc_call_lists_the_nodes(small_cluster: LocalCluster) -> None:
 @pytest.mark.docker
 @pytest.mark.timeout(400)
 def test_the_demo_runs_on_grpcio_and_docker(tmp_path: Path) -> None:
-    clean, demo = (each.command.partition("#")[0].split() for each in steps(README, "demo"))
+    clean, demo = (each.command.split() for each in steps(README, "demo"))
     env = {**os.environ, "PYBERNETES_DATA_DIR": str(tmp_path / "c"), "MAKEFLAGS": ""}
     installed = ("-C", ROOT, "--old-file=setup", f"BIN={PYBERNETES.parent}")
     try:
