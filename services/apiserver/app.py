@@ -112,14 +112,12 @@ async def start(
     await _load(caches, tasks)
 
     reader, watches = Reader(etcd, caches), Watches(caches, worker)
-    nodes = Nodes(served, reader, tls)
-    resources.push_async_callback(nodes.close)
-    webhooks = Webhooks(caches.of, nodes, clock, rng)
-    resources.push_async_callback(webhooks.close)
+    resources.push_async_callback((nodes := Nodes(served, reader, tls)).close)
+    resources.push_async_callback((webhooks := Webhooks(caches.of, nodes, clock, rng)).close)
 
     transactor = _transactor(config, etcd, caches, worker, clock, ids, rng)
     bare = Registry(transactor, clock, ids, None, emulation := optional.emulation(served))
-    bootstrap = _bootstrap(config, served, bare, caches, clock)
+    bootstrap = _bootstrap(config, served, bare, caches, clock)  # its writes skip admission
     note = _webhook_events(config, bootstrap, clock, tasks)
     served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted, note)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers, note)
