@@ -257,6 +257,11 @@ def _stop(spec: ClusterSpec) -> None:
     if not run_dir.end_supervisor(spec.run, run_dir.locked_by(spec.run), STOP_TIMEOUT_S):
         faults.run("down", f"--data-dir={spec.data_dir}")
     launch.forget(spec)
+    if spec.is_rootless_full:  # pytest could not remove the files of subordinate IDs
+        from pybernetes.services.nodeagent.volumes.directories import remove
+
+        for path in (spec.image_store, *spec.data_dir.glob("nodes/*/local-volumes")):
+            remove(path)
 
 
 def _require_linux() -> None:

@@ -27,10 +27,11 @@ MARKER = (
     'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'
     ' images="never", simulated_nodes=None, simulated_config=None, node_cpu="", node_memory="",'
     ' max_nodes=0, scale_down_delay="10m", scale_down_threshold=0.5, kubernetes_version="",'
-    ' feature_gates="", snapshot=None):'
+    ' feature_gates="", snapshot=None, full=False):'
     " configure the `pyb` fixture;"
-    ' isolation="cluster" or any other argument gives the test its own cluster;'
-    " snapshot names a fixture that returns pyb.snapshot()"
+    ' isolation="cluster" or any other argument but full gives the test its own cluster;'
+    " snapshot names a fixture that returns pyb.snapshot();"
+    " full=True, as `pybernetes up --full`, gives pods images and networks of their own"
 )
 CLUSTER_OPTIONS = (
     "nodes",
@@ -48,6 +49,9 @@ CLUSTER_OPTIONS = (
     "feature_gates",
     "snapshot",
 )
+NOT_WITH_FULL = ("controllers", "runtime", "images", "snapshot")
+FULL: dict[str, Any] = {"images": "always", "rootless_network": "isolated"}
+"""The settings of `pybernetes up --full`."""
 NAME_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
 
@@ -157,19 +161,39 @@ def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config, _pyb_version
     if kubeconfig:
         return pyb_factory.existing(Path(kubeconfig).expanduser().absolute())
     network = pytestconfig.getoption("--pyb-rootless-network")
-    if not pytestconfig.getoption("--pyb-keep"):
-        return pyb_factory.in_processes(rootless_network=network)
-    worker = getattr(pytestconfig, "workerinput", {}).get("workerid", "")
-    name = "-".join(filter(None, ("pytest", _pyb_version.replace(".", "-"), worker)))
-    cluster = pyb_factory.in_processes(keep=name, rootless_network=network)
-    _kept_kubeconfigs[pytestconfig].append(str(cluster.kubeconfig))
+    return _shared(pyb_factory, pytestconfig, "pytest", _pyb_version, rootless_network=network)
+
+
+@pytest.fixture(scope="session")
+def _pyb_full_cluster(
+    request: pytest.FixtureRequest, pyb_factory: Clusters, _pyb_version: str
+) -> Cluster:
+    """The cluster that the tests with `full=True` share, so that each image is unpacked once."""
+    if request.config.getoption("--pyb-kubeconfig"):
+        given: Cluster = request.getfixturevalue("pyb_cluster")
+        if (spec := given.spec) and not (spec.privileged or spec.has_rootless_network):
+            raise pytest.UsageError("full=True: start the cluster of --pyb-kubeconfig with --full")
+        return given
+    return _shared(pyb_factory, request.config, "pytest-full", _pyb_version, **FULL)
+
+
+def _shared(
+    factory: Clusters, config: pytest.Config, prefix: str, version: str, **settings: Any
+) -> Cluster:
+    """Start a shared cluster; with --pyb-keep, it has a name that starts with `prefix`."""
+    if not config.getoption("--pyb-keep"):
+        return factory.in_processes(**settings)
+    worker = getattr(config, "workerinput", {}).get("workerid", "")
+    name = "-".join(filter(None, (prefix, version.replace(".", "-"), worker)))
+    cluster = factory.in_processes(keep=name, **settings)
+    _kept_kubeconfigs[config].append(str(cluster.kubeconfig))
     return cluster
 
 
 @pytest.fixture
 def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
     """A fresh namespace, with methods to apply, get and wait for objects."""
-    options = _cluster_options(request.node.get_closest_marker("pybernetes"))
+    options, is_full = _cluster_options(request.node.get_closest_marker("pybernetes"))
     if options and "snapshot" in options:
         snapshot = _snapshot(request, **options)
         factory = request.getfixturevalue("pyb_factory")
@@ -177,8 +201,12 @@ def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
         dedicated = factory.restore(snapshot)
         namespace = dedicated.in_namespace(snapshot.namespace)
     else:
-        dedicated = None if options is None else request.getfixturevalue("pyb_factory")(**options)
-        cluster = dedicated or request.getfixturevalue("pyb_cluster")
+        dedicated = None
+        if options is not None:
+            factory = request.getfixturevalue("pyb_factory")
+            dedicated = factory.in_processes(**options, **FULL) if is_full else factory(**options)
+        shared = "_pyb_full_cluster" if is_full else "pyb_cluster"
+        cluster = dedicated or request.getfixturevalue(shared)
         words = re.findall("[a-z0-9]+", request.node.name.lower().removeprefix("test_"))
         namespace = cluster.namespace("-".join(("test", *words))[:NAME_MAX].rstrip("-"))
     _namespaces[request.node] = namespace
@@ -215,11 +243,12 @@ def _snapshot(request: pytest.FixtureRequest, snapshot: object, **others: object
     return value
 
 
-def _cluster_options(marker: pytest.Mark | None) -> dict[str, Any] | None:
-    """Return the marker's arguments for a dedicated cluster, or None for the shared one."""
+def _cluster_options(marker: pytest.Mark | None) -> tuple[dict[str, Any] | None, bool]:
+    """Return the marker's arguments for a dedicated cluster (None for a shared one), and `full`."""
     if marker is None:
-        return None
+        return None, False
     kwargs = dict(marker.kwargs)
+    is_full = bool(kwargs.pop("full", False))
     if kwargs.get("snapshot", "") is None:
         del kwargs["snapshot"]
     isolation = kwargs.pop("isolation", "cluster" if kwargs else "namespace")
@@ -232,7 +261,10 @@ def _cluster_options(marker: pytest.Mark | None) -> dict[str, Any] | None:
             f"pytest.mark.pybernetes: isolation: Invalid value: {isolation!r}: must be"
             ' "namespace", without any other argument, or "cluster"'
         )
-    return kwargs if isolation == "cluster" else None
+    if is_full and (conflicts := [name for name in NOT_WITH_FULL if name in kwargs]):
+        text = f"{', '.join(conflicts)}: Forbidden: not together with full=True"
+        raise pytest.UsageError(f"pytest.mark.pybernetes: {text}")
+    return kwargs if isolation == "cluster" else None, is_full
 
 
 @pytest.hookimpl(trylast=True)

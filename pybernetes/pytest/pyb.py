@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
 from pybernetes.testbed.operator import settle
 
-from . import explore, in_docker, operators, settling, teardown
+from . import explore, images, in_docker, operators, settling, teardown
 from .access import Access
 from .background import Background
 from .clock import AsyncClock, Clock
@@ -371,6 +371,7 @@ class AsyncPyb(_Common):
     exec = _awaited(Namespace.exec)
     kubectl = _awaited(Namespace.kubectl)
     helm = _awaited(Namespace.helm)
+    load = _awaited(images.load)
     operator = _awaited(operators.async_operator)
     explore = _awaited(explore.explore)
     address = _awaited(Namespace.address)
@@ -466,6 +467,7 @@ class Pyb(_Common):
     exec = _blocking(Namespace.exec)
     kubectl = _blocking(Namespace.kubectl)
     helm = _blocking(Namespace.helm)
+    load = _blocking(images.load)
     operator = _blocking(operators.operator)
     explore = _blocking(explore.explore)
     address = _blocking(Namespace.address)

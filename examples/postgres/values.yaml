@@ -1,0 +1,2 @@
+image: postgres
+password: example
