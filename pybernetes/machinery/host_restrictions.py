@@ -100,6 +100,11 @@ def format_needs_root(field: str) -> str:
     return f"{field} is not supported on a rootless node, because {NEEDS_ROOT[field]}"
 
 
+def parse_needs_root(message: str) -> tuple[str, Restriction] | None:
+    """Return the field and the restriction of a message that ends with `format_needs_root`."""
+    return next((x for x in NEEDS_ROOT.items() if message.endswith(format_needs_root(x[0]))), None)
+
+
 def format_waiting(feature: str, restriction: Restriction) -> str:
     """Return the status message of a container that waits; `feature` is one word."""
     return f"the container needs namespaces for {feature}, but {restriction}"

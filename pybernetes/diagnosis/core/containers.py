@@ -165,6 +165,16 @@ def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
     return ""
 
 
+def needs_root(inquiry: Inquiry, pod: Pod, message: str) -> Cause | None:
+    """Return the cause if a rootless node has refused a field of the pod."""
+    if (refusal := host_restrictions.parse_needs_root(message)) is None:
+        return None
+    field, restriction = refusal
+    summary = f"{inquiry.subject(pod)} sets {field}, which a rootless node does not support."
+    step = f"Remove {field}, or run the pod on a root cluster: {restriction.fix}"
+    return Cause("NeedsRoot", summary, (Ref.of(pod),), [restriction.cause], step)
+
+
 def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Cause:
     pod, ref = run.pod, Ref.of(run.pod)
     due = created(pod) + APPLY_GRACE
@@ -188,7 +198,7 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
                 " && pybernetes up --docker-login"
             )
         return Cause("ImagePullBackOff", summary, (ref,), evidence, step, due=due)
-    if missing := missing_configuration(pod, message):
+    if missing := missing_configuration(pod, message) or needs_root(inquiry, pod, message):
         return missing
     if reason == "ContainerCreating":
         step = f"Check the volume and its source: {kubectl('describe', ref)}"

@@ -200,7 +200,8 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
             summary = f"{inquiry.subject(pod)} cannot start: its sandbox cannot be created."
             due = created(pod) + CONTROLLER_GRACE
             step = f"Check the node's runtime and network: {kubectl('describe', ref)}"
-            yield Cause(event.reason, summary, (ref,), [message_of(event)], step, due=due)
+            other = Cause(event.reason, summary, (ref,), [message_of(event)], step, due=due)
+            yield containers.needs_root(inquiry, pod, event.message) or other
             return
     if ready is not None and ready.reason == "ReadinessGatesNotReady":
         step = "Check the controller that should set the gate's condition."

@@ -5,12 +5,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.core_v1 import ContainerStatus, Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref
 from pybernetes.machinery import errors
-from pybernetes.machinery.host_restrictions import USE_FULL
+from pybernetes.machinery.host_restrictions import RESTART, USE_FULL, Restriction
 
 NO_DNS: Final = "pods share the host's network, and have no cluster DNS or `kubernetes` Service"
 
@@ -23,6 +23,10 @@ _NETWORK_ERROR: Final = re.compile(
 _USER_ERROR: Final = re.compile(
     r"(chown|ownership|set(res?|e)?[ug]id|groups|switching).*(invalid argument|not permitted)",
     re.IGNORECASE,
+)
+_OWNER_ERROR: Final = re.compile(r"permission denied|AccessDenied|wrong ownership", re.IGNORECASE)
+_ADDRESS_ERROR: Final = re.compile(
+    r"no private (IP|IPv4|network)|non-?loopback|site.local|not advertisable", re.IGNORECASE
 )
 _FILE_ERROR: Final = re.compile(
     r"no such file|not found|can't open|cannot open|no module named|cannot find module",
@@ -50,13 +54,10 @@ def of_host(spec: ClusterSpec) -> list[Finding]:
 async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) -> Finding:
     """Add a hint about the cluster's settings or the host if a log shows a typical error."""
     log, cause, step = "\n".join(finding.log), "", f"Run pods as Kubernetes does: {USE_FULL}"
-    if not spec.privileged and _USER_ERROR.search(log):
-        from pybernetes.cluster.host_isolation import subordinate_id_restriction
-
-        if restriction := subordinate_id_restriction():
-            cause, step = f"On the host, {restriction.cause}.", restriction.fix
-    elif not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
+    if not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
         cause = f"Without --full, {NO_DNS}."
+    elif restriction := await _rootless_restriction(spec, client, finding):
+        cause, step = f"The cluster is rootless: {restriction.cause}.", restriction.fix
     elif spec.images == "auto" and finding.wants_log and _FILE_ERROR.search(log):
         namespace, name, container, *_ = finding.wants_log
         with suppress(errors.NotFound, errors.Forbidden):  # the finding is right without a hint
@@ -65,9 +66,69 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     return replace(finding, evidence=(*finding.evidence, cause), next=step) if cause else finding
 
 
+async def _rootless_restriction(
+    spec: ClusterSpec, client: ObjectsClient, finding: Finding
+) -> Restriction | None:
+    """Return the limit of a running rootless cluster that explains an error in a log."""
+    log = "\n".join(finding.log)
+    if spec.privileged or not finding.wants_log:
+        return None
+    is_about_users, is_about_files = _USER_ERROR.search(log), _OWNER_ERROR.search(log)
+    if _ADDRESS_ERROR.search(log):
+        return _loopback_restriction(spec)
+    if not (is_about_users or is_about_files):
+        return None
+    from pybernetes.cluster.host_isolation import user_id_restriction
+
+    restriction = user_id_restriction(spec)
+    if restriction and is_about_users:
+        return restriction
+    namespace, name, container, *_ = finding.wants_log
+    with suppress(errors.NotFound, errors.Forbidden):
+        status = _status(await client.get(Pod, name, namespace), container)
+        if _is_on_image(status):
+            return restriction or _owner_restriction(spec, status)
+    return None
+
+
+def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
+    from pybernetes.cluster import rootless
+
+    cause, holder = "its pods have loopback addresses", rootless.running(spec)
+    if holder is None:
+        return Restriction(f"without --full, {cause}", USE_FULL)
+    if not holder[1].pods.is_loopback:
+        return None
+    if spec.has_own_pod_cidr:
+        return Restriction(f"with --pod-cidr, {cause}", "pybernetes up --full --name other")
+    return Restriction(f"an older version started it, and {cause}", RESTART)
+
+
+def _owner_restriction(spec: ClusterSpec, status: ContainerStatus) -> Restriction | None:
+    """Return why the files of a container's image lack their owners."""
+    from pybernetes.services.nodeagent.images.store import Store, has_owners
+
+    if not spec.is_rootless_full:
+        return Restriction("without --full, an image's files lose their owners", USE_FULL)
+    image = Store(spec.image_store).find(status.image_id)
+    if image is None or has_owners(image.layers[0]):
+        return None
+    cause = f'image "{status.image}" was stored without the owners of its files'
+    fix = "load it again with `pybernetes load`, or pull it with imagePullPolicy: Always"
+    return Restriction(cause, fix)
+
+
+def _status(pod: Pod, container: str) -> ContainerStatus:
+    statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    return next((each for each in statuses if each.name == container), ContainerStatus())
+
+
+def _is_on_image(status: ContainerStatus) -> bool:
+    return status.container_id.startswith("process://") and "sha256:" in status.image_id
+
+
 def _unused_image(pod: Pod, container: str) -> str:
     """Return the image of a container that ran on the host's files, and so has no image digest."""
-    for each in (*pod.status.init_container_statuses, *pod.status.container_statuses):
-        if each.name == container and each.container_id.startswith("process://"):
-            return "" if "sha256:" in each.image_id else each.image
-    return ""
+    status = _status(pod, container)
+    is_ours = status.container_id.startswith("process://")
+    return status.image if is_ours and not _is_on_image(status) else ""
