@@ -6,6 +6,7 @@ IDs. An agent keeps the host's network.
 """
 
 import os
+import shutil
 from typing import Final, NamedTuple
 
 from pybernetes.linux.libc import checked, libc
@@ -67,6 +68,14 @@ def has_subordinate_ids() -> bool:
 def host_ids() -> Ids:
     """Return this process's user and group as the host sees them."""
     return _on_host or Ids(os.geteuid(), os.getegid())
+
+
+def as_host_user(program: str, *arguments: str) -> tuple[str, ...]:
+    """Return a command in which a program of the host sees the IDs that it has there."""
+    if _on_host is None or not (shutil.which("unshare") and shutil.which(program)):
+        return program, *arguments
+    ids = (f"--map-user={_on_host.uid}", f"--map-group={_on_host.gid}")
+    return "unshare", *ids, "--", program, *arguments
 
 
 def nearest_uid(uid: int) -> int:

@@ -15,6 +15,7 @@ from weakref import WeakValueDictionary
 from ..core.images import pull_credentials
 from ..core.images.pull_credentials import DockerConfig, Login
 from ..core.images.references import Reference
+from ..host.user_namespace import as_host_user
 from ..uninterrupted import in_thread
 
 HELPER_TIMEOUT_S, REAP_TIMEOUT_S = 30.0, 5.0
@@ -101,7 +102,7 @@ async def _ask_helper(helper: str, server: str) -> tuple[Login, ...]:
 async def _run(helper: str, server: str) -> tuple[int, bytes]:
     """Return a helper's exit code and output. Raises OSError, or ValueError if that is too long."""
     child = await asyncio.create_subprocess_exec(
-        *(helper, "get"),
+        *as_host_user(helper, "get"),  # keychains check who asks
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,

@@ -12,7 +12,7 @@ from ..core.images.pull_credentials import Login, fingerprint, key_of
 from ..core.images.references import Reference
 from .add import add_image
 from .registry import ImageNotAccessible, RateLimited, Registry, is_loopback, registry_of
-from .store import Store, StoredImage
+from .store import Store, StoredImage, is_outdated
 
 INDEX_DEPTH_MAX = 8
 LIMITS_MAX = 256
@@ -116,6 +116,7 @@ class Puller:
         reported = await registry.digest(image.version)  # also checks the login
         digest = image.digest or reported
         stored = self._store.find(f"{image.name}@{digest}") if digest else None
-        if stored is not None:
-            self._store.tag(replace(stored, keys=(key,)), [str(image)])
+        if stored is None or is_outdated(stored):
+            return None
+        self._store.tag(replace(stored, keys=(key,)), [str(image)])
         return stored

@@ -65,6 +65,11 @@ def layer_name(chain: str) -> str:
     return chain + OWNERS * user_namespace.has_subordinate_ids()
 
 
+def is_outdated(image: StoredImage) -> bool:
+    """Return whether an image lacks the owners that this process would give it."""
+    return user_namespace.has_subordinate_ids() and not has_owners(image.layers[0])
+
+
 def has_owners(layer: str) -> bool:
     """Return whether the files of a rootless cluster's layer have kept their owners."""
     return layer.endswith(OWNERS)

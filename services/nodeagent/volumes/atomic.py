@@ -57,7 +57,7 @@ def _write(target: Path, files: Iterable[File]) -> None:
         if file.user is not None and is_root():
             os.chown(path, user_namespace.nearest_uid(file.user), -1)
             if user_namespace.is_inside():  # Differs: a container may lack real IDs
-                path.chmod(file.mode | stat.S_IROTH)
+                path.chmod(file.mode | stat.S_IRGRP | stat.S_IROTH)
 
 
 def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:
