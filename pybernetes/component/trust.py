@@ -79,10 +79,10 @@ def _host_cas() -> bytes:
     bundle = os.environ.get("SSL_CERT_FILE") or next(filter(os.path.isfile, HOST_BUNDLES), "")
     directories = (os.environ.get("SSL_CERT_DIR") or HOST_DIRECTORIES).split(":")
     files, contents = [bundle, python.cafile or ""], []
-    for directory in filter(None, (*directories, python.capath)):
+    for directory in {os.path.realpath(each) for each in (*directories, python.capath) if each}:
         with suppress(OSError):
             files += [os.path.join(directory, name) for name in os.listdir(directory)]
-    for file in dict.fromkeys(map(os.path.realpath, filter(os.path.isfile, files))):
+    for file in filter(os.path.isfile, dict.fromkeys(files)):
         with suppress(OSError):
             contents.append(Path(file).read_bytes())
     return b"\n".join(contents)
