@@ -148,18 +148,16 @@ class PodFiles:
         mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
         if not all(os.path.ismount(path) for path in mount_points if path):
             return None
-        pause = content.get("pause")
-        if pause and start_time(pause["shim"]) != pause["shim_started"]:
-            return None
-        return content
+        return None if content.get("pause") and not self.pause_pids() else content
 
     def _created_at(self) -> datetime:
         return datetime.fromtimestamp((self.path / "sandbox.json").stat().st_mtime, UTC)
 
-    def pause(self) -> int | None:
-        """Return the PID of the pause process's shim, if the pod shares a PID namespace."""
+    def pause_pids(self) -> tuple[int, ...]:
+        """Return the PIDs of a running pause process's shim, and of that process."""
         pause = (_read(self.path / "sandbox.json") or {}).get("pause")
-        return int(pause["shim"]) if pause else None
+        is_running = pause and start_time(pause["shim"]) == pause["shim_started"]
+        return (pause["shim"], pause["first"]) if pause and is_running else ()
 
     def write_etc(self, texts: Mapping[str, str]) -> dict[str, str]:
         """Write the files in /etc that the containers share; map their paths to the host's."""

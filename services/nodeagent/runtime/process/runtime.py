@@ -317,8 +317,8 @@ class ProcessRuntime(ContainerRuntime):
                 await in_thread(network.remove_namespace, files.netns, network.interface_of(uid))
         if self._may_mount:
             await in_thread(remove_shared, files)
-        if (pause := files.pause()) is not None:
-            await terminate(pause, 0)
+        if pause := files.pause_pids():
+            await terminate(pause[0], 0)
         files.forget_sandbox()
 
     async def remove_sandbox(self, uid: str) -> None:

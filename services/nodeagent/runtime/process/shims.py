@@ -147,7 +147,7 @@ async def kill_unfinished(root: Path) -> None:
     await _kill([pid for pid, run in started if RunFiles(run).state() is None])
     await _kill([pid for pid, _ in await in_thread(lambda: list(shims(root, USERS)))])
     pauses = await in_thread(lambda: list(shims(root, PAUSE)))
-    await _kill([pid for pid, pod in pauses if PodFiles(pod).pause() != pid])
+    await _kill([pid for pid, pod in pauses if pid not in PodFiles(pod).pause_pids()])
 
 
 async def kill_run(run: Path) -> None:
