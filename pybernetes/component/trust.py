@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from pybernetes.formats.pem import certificates_in
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.ca_bundles import certificates_in
 
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
 EXPIRED, UNKNOWN_ISSUER, WRONG_USAGE, WRONG_NAME = 10, 20, 26, 62

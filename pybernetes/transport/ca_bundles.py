@@ -1,23 +1,19 @@
 """A file of trusted CA certificates that may be replaced while it is in use."""
 
 import asyncio
-import re
 import ssl
 from collections.abc import Callable
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
+from pybernetes.formats.pem import certificates_in
 from pybernetes.linux.memory_files import path_to
 
 from .log import get_logger
 
 CHECK_S: Final = 1.0
 """The polling interval for a changed bundle; new connections also trigger a check."""
-
-_CERTIFICATE: Final = re.compile(
-    rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\r?\n?", re.DOTALL
-)
 
 log = get_logger("tls")
 
@@ -106,11 +102,6 @@ def ca_bundle(file: Path) -> CaBundle:
 @lru_cache(maxsize=100)
 def _shared(file: Path) -> CaBundle:
     return CaBundle(file)
-
-
-def certificates_in(pem: bytes) -> list[bytes]:
-    """Return each certificate of a bundle or chain, as PEM."""
-    return _CERTIFICATE.findall(pem)
 
 
 def _distinct(pem: bytes) -> set[bytes]:

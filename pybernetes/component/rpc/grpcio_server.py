@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from pybernetes.transport.ca_bundles import ca_bundle, certificates_in
+from pybernetes.formats.pem import certificates_in
+from pybernetes.transport.ca_bundles import ca_bundle
 from pybernetes.transport.identity import AuthContext, auth_context, peer_name
 from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
