@@ -2,17 +2,14 @@
 
 import asyncio
 import os
-from typing import TYPE_CHECKING
+from typing import Any
 
 from pybernetes.operations import faults
 
 from .namespace import Namespace
 
-if TYPE_CHECKING:
-    from .pyb import Cluster
 
-
-async def load(self: Namespace["Cluster"], image: str | os.PathLike[str]) -> None:
+async def load(self: Namespace[Any], image: str | os.PathLike[str]) -> None:
     """Load a Docker or Podman image, or the archive at a path, into the cluster's nodes.
 
     The test needs `pytest.mark.pybernetes(full=True)`. Raises ClusterError.
