@@ -3,13 +3,14 @@
 Run: .venv/bin/python tests/benchmarks/bench_baseline.py --baseline CHECKOUT [--only up pytest]
 
 The other checkout needs its own .venv (`make setup`). The two take turns, after a warm-up that
-compiles their bytecode. Each cluster is new, and has one store and one node. `memory` needs root,
-and `envtest` needs etcd and kube-apiserver, but no baseline.
+compiles their bytecode. Each cluster is new, and has one store and one node. `memory` and
+`rootless` need root, and `envtest` needs etcd and kube-apiserver, but no baseline.
 """
 
 import argparse
 import os
 import shutil
+import statistics
 import tempfile
 import time
 from collections.abc import Iterator
@@ -32,11 +33,15 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import plan
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import client_ssl_context
+from pybernetes.pytest import Clusters, Pyb
 from tests.benchmarks.results import compare_with_baseline, record
 from tests.support import interpreter
+from tests.support.image_layers import archive, busybox
 from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.paths import ROOT
+from tests.support.rootless_user import rootless_user
 
+ROOTLESS_PODS = 30
 CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
 TEST = f"def test_apply(pyb):\n    pyb.apply({CONFIG_MAP})\n    assert pyb.get('configmap', 'a')\n"
 
@@ -86,6 +91,28 @@ def namespaces_s(programs: Path) -> float:
         return uvloop.run(delete(cluster))
 
 
+def rootless_pod_ms(programs: Path) -> float:
+    """Return the median time from the creation of a pod with a volume until it has succeeded."""
+    container = {"name": "main", "image": "app:1", "command": ["/bin/true"]}
+    container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
+    spec = {"containers": [container], "volumes": [{"name": "data", "emptyDir": {}}]}
+    spec |= {"restartPolicy": "Never", "securityContext": {"runAsUser": 1000}}
+
+    def run_pod(pyb: Pyb, name: str) -> None:
+        pyb.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+        pyb.wait("pod", name, "jsonpath={.status.phase}=Succeeded")
+
+    with rootless_user() as user, closing(Clusters(user.home)) as clusters:
+        user.program = programs / "pybernetes"
+        user.up("--full")
+        user.load(archive("app:1", busybox()))
+        pyb, times_s = clusters.existing(user.spec.kubeconfig).namespace(), []
+        for number in range(ROOTLESS_PODS):
+            times_s.append(duration_s(partial(run_pod, pyb, f"pod-{number}")))
+            pyb.settle()
+    return statistics.median(times_s) * 1e3
+
+
 def create_us(programs: Path) -> float:
     with running_plane(programs=programs) as plane:
         bench = plane.bench()
@@ -110,6 +137,7 @@ def envtest_first_object_s(kube_apiserver: str) -> float:
 PARTS = {
     "create": ("API server CPU to create a unique pod", create_us, "µs"),
     "namespaces": (f"time to delete {NAMESPACES:,} namespaces", namespaces_s, "s"),
+    "rootless": ("start of a rootless pod", rootless_pod_ms, "ms"),
     "up": ("time of pybernetes up", up_s, "s"),
     "memory": ("memory of an idle cluster", idle_mib, "MiB"),
     "pytest": ("time of a pytest run with one pyb test", pytest_s, "s"),

@@ -36,9 +36,9 @@ class Entry:
     device: tuple[int, int] = (0, 0)
 
 
-def folder(name: str, mode: int = 0o755) -> Entry:
+def folder(name: str, mode: int = 0o755, owner: int = 0) -> Entry:
     """Return a directory."""
-    return Entry(name, kind=tarfile.DIRTYPE, mode=mode)
+    return Entry(name, kind=tarfile.DIRTYPE, mode=mode, owner=owner)
 
 
 def link(name: str, target: str) -> Entry:
@@ -116,6 +116,15 @@ def image(
         "rootfs": {"type": "layers", "diff_ids": [digest_of(each) for each in layers]},
     }
     return Image(_json(tree), tuple(packed) or tuple(gzip.compress(each, 1) for each in layers))
+
+
+def archive(name: str, *layers: bytes, **config: Any) -> bytes:
+    """Return an image of these layers as `docker save` writes it."""
+    files = {f"{number}.tar": each for number, each in enumerate(layers)}
+    manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": list(files)}]
+    files["config.json"] = image(*layers, packed=layers, **config).config
+    files["manifest.json"] = _json(manifest)
+    return layer(*(Entry(path, content) for path, content in files.items()))
 
 
 def describe(data: bytes, media_type: str, **more: Any) -> dict[str, Any]:

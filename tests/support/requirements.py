@@ -21,6 +21,7 @@ from pybernetes.primitives.dataclass import dataclass
 SKIP_PREFIX = "missing: "
 PROBE_S = 60.0
 DEBIAN_GOPATH = Path("/usr/share/gocode")
+POSTGRESQL = Path("/usr/lib/postgresql")
 GRPC_JS = Path(__file__).parents[2] / "examples/grpc/node/node_modules/@grpc/grpc-js"
 AXE = Path(__file__).parents[2] / "tools/console/node_modules/axe-core/axe.min.js"
 ELF_HEADERS_BYTES = 4096
@@ -116,6 +117,9 @@ REQUIREMENTS = {
     "libseccomp": Requirement("libseccomp2", check=lambda: bool(find_library("seccomp"))),
     "mkfs.ext4": Requirement("e2fsprogs"),
     "newuidmap": Requirement("uidmap"),
+    "postgres": Requirement("postgresql", check=lambda: any(POSTGRESQL.glob("*/bin/postgres"))),
+    "redis-server": Requirement("redis-server"),
+    "prometheus-alertmanager": Requirement("prometheus-alertmanager"),
     "node": Requirement("nodejs"),
     "openssl": Requirement("openssl"),
     "prometheus": Requirement("prometheus"),

@@ -1,10 +1,10 @@
 """Forms a cluster of lab machines with the commands that a user runs, and gives it an image."""
 
-import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.support.image_layers import Entry, busybox, folder, image, layer, link
+from tests.support import image_layers
+from tests.support.image_layers import Entry, busybox, folder, layer, link
 from tests.support.python_image import shared_libraries
 
 from .machine import Machine
@@ -60,8 +60,5 @@ def busybox_archive(programs: Sequence[Path] = ()) -> bytes:
     entries += [Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in programs]
     for library in sorted(shared_libraries(list(programs)) if programs else ()):
         entries.append(Entry(library.lstrip("/"), Path(library).read_bytes(), mode=0o755))
-    layers = {"base.tar": busybox(), "more.tar": layer(folder("tmp", 0o1777), *entries)}
-    config = image(*layers.values(), packed=layers.values(), Env=["PATH=/bin"], Cmd=["sh"]).config
-    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": list(layers)}]
-    files = {**layers, "config.json": config, "manifest.json": json.dumps(manifest).encode()}
-    return layer(*(Entry(name, content) for name, content in files.items()))
+    layers = (busybox(), layer(folder("tmp", 0o1777), *entries))
+    return image_layers.archive(IMAGE, *layers, Env=["PATH=/bin"], Cmd=["sh"])
