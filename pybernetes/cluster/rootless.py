@@ -97,6 +97,11 @@ def running(spec: ClusterSpec) -> tuple[int, RootlessNetwork] | None:
     return None if network is None else (pid, network)
 
 
+def pod_cidr(spec: ClusterSpec) -> str:
+    """Return the range in which a cluster's pods have their addresses now."""
+    return str(holder[1].pods) if (holder := running(spec)) else spec.pod_cidr
+
+
 def enter(spec: ClusterSpec, process: Process) -> None:
     """In the fork of a node agent, join the holder's namespaces if its agents run there."""
     holder = running(spec) if process.name.startswith("node-") and os.geteuid() != 0 else None

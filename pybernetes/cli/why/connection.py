@@ -16,11 +16,11 @@ from pybernetes.api.networking_v1 import NetworkPolicy
 from pybernetes.client.connect import connect
 from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import rootless
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import policy_table
 from pybernetes.diagnosis.core import dns
 from pybernetes.diagnosis.core.inquiry import abbreviate
-from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 from pybernetes.machinery.names import PORT_MAX
@@ -100,9 +100,7 @@ class _Evaluator:
     def __init__(self, client: ObjectsClient, spec: ClusterSpec | None) -> None:
         self._client = client
         self._spec = spec
-        self._pod_cidr = IPv4Network(spec.pod_cidr if spec else ANY_NETWORK)
-        if spec and (holder := RootlessNetwork.find(spec.run, spec.pod_cidr, spec.service_cidr)):
-            self._pod_cidr = holder.pods
+        self._pod_cidr = IPv4Network(rootless.pod_cidr(spec) if spec else ANY_NETWORK)
         self._service_cidr = IPv4Network(spec.service_cidr if spec else ANY_NETWORK)
         self._policies: dict[str, Sequence[Policy] | None] = {}
         self._labels: dict[str, dict[str, str] | None] = {}

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from typing import Final
 
-from pybernetes.cluster import host_isolation, host_network, preflight
+from pybernetes.cluster import host_isolation, host_network, preflight, rootless
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.libc import libc
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, Restriction
@@ -66,7 +66,7 @@ def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
             Check("routes", ERROR, *each) for each in host_network.route_restrictions(spec)
         ]
         return route_checks or [
-            Check("routes", OK, f"pods {spec.pod_cidr}, Services {spec.service_cidr}")
+            Check("routes", OK, f"pods {rootless.pod_cidr(spec)}, Services {spec.service_cidr}")
         ]
     try:
         pods, services = host_network.free_cidrs(privileged=is_privileged)

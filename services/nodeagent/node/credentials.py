@@ -17,8 +17,8 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError, overlaid
 from pybernetes.component.tls import TlsFiles, tls_files
 from pybernetes.contracts import node_agents
+from pybernetes.formats.pem import certificates_in
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.ca_bundles import certificates_in
 from pybernetes.transport.subjects import names_of
 
 from ..config import Config
