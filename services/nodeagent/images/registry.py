@@ -26,8 +26,8 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.http_proxy import proxy_middleware
 from pybernetes.component.logs import get_logger
 from pybernetes.component.trust import client_context
+from pybernetes.formats.go_json import fields, first_value
 
-from ..core.images.go_json import fields, first_value
 from ..core.images.manifests import ACCEPTED, Blob, ImageError, digest_of
 from ..core.images.pull_credentials import Login
 from ..core.images.references import HUB, Reference

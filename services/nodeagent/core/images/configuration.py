@@ -7,9 +7,8 @@ import posixpath
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pybernetes.formats.go_json import fields
 from pybernetes.primitives.dataclass import dataclass
-
-from .go_json import fields
 
 STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 

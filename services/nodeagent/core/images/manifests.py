@@ -8,10 +8,10 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pybernetes.formats.go_json import fields
 from pybernetes.formats.platforms import normalise
 from pybernetes.primitives.dataclass import dataclass
 
-from .go_json import fields
 from .references import DIGEST
 
 ACCEPTED = (

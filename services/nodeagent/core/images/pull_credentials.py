@@ -12,9 +12,9 @@ from dataclasses import field, replace
 from fnmatch import translate
 from typing import Any
 
+from pybernetes.formats.go_json import fields, first_value
 from pybernetes.primitives.dataclass import dataclass
 
-from .go_json import fields, first_value
 from .references import HUB, Reference
 
 HUB_LOGIN = f"index.{HUB}"
