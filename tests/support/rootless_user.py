@@ -1,30 +1,53 @@
 """An ordinary user with subordinate IDs, for tests that run as root. The host is not changed."""
 
 import os
-import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from pybernetes.cluster.networks import reserve
 from pybernetes.cluster.ports import free_port
-from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 
 from .local_cluster import PYBERNETES, run
 from .requirements import require
 
 NOBODY = 65534
 FIRST_ID, ID_COUNT = 700_000, 65_536
+NETWORKS = range(12, 30, 2)
 WITH_RANGES = 'for f in subuid subgid; do mount --bind "$0" /etc/$f || exit; done; exec "$@"'
+
+
+def create(data_dir: Path, number: int) -> None:
+    """Save a new cluster of NOBODY in 127.NUMBER/15, which no other takes while it is down.
+
+    With `--pod-cidr` instead, its pods would keep loopback addresses.
+    """
+    pods, services = (f"127.{each}.0.0/16" for each in (number, number + 1))
+    spec = ClusterSpec(data_dir, privileged=False, pod_cidr=pods, service_cidr=services)
+    save(replace(spec, api_port=free_port()))
+    for path in (data_dir, data_dir / "cluster.json") if os.geteuid() == 0 else ():
+        os.chown(path, NOBODY, NOBODY)
+
+
+def _reserve_networks(stack: ExitStack) -> int:
+    for number in NETWORKS:
+        with suppress(ClusterError):  # another test has it
+            stack.enter_context(reserve("pod_cidr", f"test-{number}"))
+            return number
+    raise AssertionError("too many rootless users at once")
 
 
 class RootlessUser:
     """Runs commands as that user. `pybernetes` finds its cluster in `home`."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, networks: int) -> None:
         self.home = home
+        self._networks = networks
         self.program = PYBERNETES
         self.set_subordinate_ids(ID_COUNT)
 
@@ -50,8 +73,9 @@ class RootlessUser:
 
     def up(self, *flags: str) -> str:
         """Start the cluster, which stops with this process."""
-        port = () if (self.home / "data").exists() else (f"--api-port={free_port()}",)
-        return self.run("up", *flags, *port, f"--owner={os.getpid()}")
+        if not (data_dir := self.home / "data").exists():
+            create(data_dir, self._networks)
+        return self.run("up", *flags, f"--owner={os.getpid()}")
 
     def load(self, archive: bytes) -> None:
         """Load an image."""
@@ -70,10 +94,10 @@ class RootlessUser:
 def rootless_user() -> Iterator[RootlessUser]:
     """Yield a user with an empty home. Afterwards, `down --purge` must remove the cluster."""
     require("root", "setpriv", "newuidmap", "user-namespaces")
-    home = Path(tempfile.mkdtemp(dir="/tmp"))
-    try:
+    with ExitStack() as stack:
+        home = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")))
         os.chown(home, NOBODY, NOBODY)
-        user = RootlessUser(home)
+        user = RootlessUser(home, _reserve_networks(stack))
         try:
             run(*user.prefix, "test", "-r", __file__, "-a", "-x", os.path.realpath(PYBERNETES))
         except AssertionError:
@@ -84,5 +108,3 @@ def rootless_user() -> Iterator[RootlessUser]:
             if (home / "data").exists():
                 user.run("down", "--purge")
         assert not (home / "data").exists()
-    finally:
-        shutil.rmtree(home)

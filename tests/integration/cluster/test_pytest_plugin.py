@@ -11,6 +11,7 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.operations.in_docker.container import Container
+from tests.support.image_layers import archive, busybox
 
 pytest_plugins = "pytester"
 
@@ -173,6 +174,41 @@ def test_an_unknown_marker_argument_prints_the_usage(pytester: pytest.Pytester) 
     run = pytester.runpytest_subprocess()
     run.assert_outcomes(errors=1)
     run.stdout.fnmatch_lines(["*pytest.mark.pybernetes does not take node; usage: pybernetes(*"])
+
+
+FULL = """
+import pytest
+
+@pytest.mark.pybernetes(full=True, nodes=2)
+def test_dedicated(pyb):
+    pyb.load("app.tar")
+    container = {"name": "a", "image": "app:1", "command": ["/bin/cat", "/etc/resolv.conf"]}
+    spec = {"containers": [container], "restartPolicy": "Never", "nodeName": "node-2"}
+    pyb.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec})
+    pyb.wait("pod", "a", "jsonpath={.status.phase}=Succeeded", timeout_s=120)
+    assert pyb.cluster.spec.dns_address in pyb.logs("a")
+    with pytest.raises(Exception, match="missing.tar is neither a file nor"):
+        pyb.load("missing.tar")
+
+@pytest.mark.pybernetes(nodes=0)
+def test_without_images(pyb):
+    with pytest.raises(ValueError, match="full=True"):
+        pyb.load("app.tar")
+
+@pytest.mark.pybernetes(full=True, runtime="fake")
+def test_conflict(pyb): ...
+"""
+
+
+@pytest.mark.needs("busybox", "user-namespaces")
+def test_full_gives_a_test_images_and_refuses_what_contradicts_it(
+    pytester: pytest.Pytester,
+) -> None:
+    (pytester.path / "app.tar").write_bytes(archive("app:1", busybox()))
+    (pytester.path / "test_it.py").write_text(FULL)
+    run = pytester.runpytest_subprocess()
+    run.assert_outcomes(passed=2, errors=1)
+    run.stdout.fnmatch_lines(["*runtime: Forbidden: not together with full=True*"])
 
 
 @pytest.mark.quick

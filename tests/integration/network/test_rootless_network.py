@@ -22,6 +22,7 @@ from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.operations import faults, status
 from pybernetes.pytest import Clusters, CommandError, Pyb
 from pybernetes.services.proxy.firewall.pod_network import is_bridge_filtered
+from tests.support import rootless_user
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.routes import ingress
 from tests.support.waiting import until
@@ -32,8 +33,6 @@ from ..node.test_rootless_runtime import NOBODY, as_non_root
 pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
 
 WAIT_S = 120
-NETWORKS = ("--pod-cidr=127.82.0.0/16", "--service-cidr=127.83.0.0/16")
-"""Fixed CIDRs that no other cluster allocates while this one is down."""
 SERVER = """
 import socket, threading
 def echo(udp=socket.socket(type=socket.SOCK_DGRAM)):
@@ -155,8 +154,9 @@ def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
         if os.getuid() == 0:
             os.chown(home, NOBODY, NOBODY)
         environment = Rootless(Path(home))
-        flags = ("--rootless-network=isolated", "--images=never", f"--api-port={free_port()}")
-        environment.run("up", *flags, *NETWORKS, f"--owner={os.getpid()}")
+        rootless_user.create(environment.home / "data", 82)
+        flags = ("--rootless-network=isolated", "--images=never")
+        environment.run("up", *flags, f"--owner={os.getpid()}")
         try:
             with pyb_factory.existing(environment.spec.kubeconfig) as cluster:
                 environment.pyb = cluster.namespace()

@@ -129,6 +129,17 @@ def test_a_pod_in_the_hosts_namespaces_has_consistent_cgroup_mounts(pyb: Pyb) ->
     assert [each for each in words if each.startswith("/..")] == []
 
 
+@pytest.mark.needs("kubectl")
+def test_a_debug_container_sees_its_target(pyb: Pyb) -> None:
+    pyb.apply(pod("target", "exec sleep 1d"))
+    pyb.wait("pod", "target", "Ready", timeout_s=WAIT_S)
+    debug = ("debug", "target", "--image=app:1", "--target=main", "--container=debug")
+    pyb.kubectl(*debug, "--", "sh", "-c", "stat -c %u /proc/1 /proc/1/root/srv/app")
+    code = "jsonpath={.status.ephemeralContainerStatuses[0].state.terminated.exitCode}=0"
+    pyb.wait("pod", "target", code, timeout_s=WAIT_S)
+    assert pyb.logs("target", container="debug").split() == ["101", "101"]
+
+
 @pytest.mark.parametrize(
     ("field", "spec"),
     [

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.networks import choose, load_balancer_problems, reserve
+from pybernetes.cluster.networks import choose, load_balancer_problems, private_pod_cidr, reserve
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from tests.support.local_cluster import run
+from tests.support.own_network import own_network
 
 LOOPBACK = ClusterSpec(
     data_dir=Path("/data"),
@@ -26,6 +28,22 @@ def test_clusters_get_distinct_cidrs() -> None:
                 stack.enter_context(each)
             networks |= {spec.pod_cidr, spec.service_cidr}
         assert len(networks) == 6
+
+
+@pytest.mark.needs("root", "ip")
+def test_isolated_rootless_pods_get_a_private_range_that_hides_no_route() -> None:
+    spec = replace(LOOPBACK, pod_cidr="127.200.0.0/16")
+    with own_network():
+        run("ip", "link", "set", "lo", "up")
+        ranges = [private_pod_cidr(spec)]
+        for routed in ("10.200.7.0/24", "10.0.0.0/8"):
+            run("ip", "route", "add", routed, "dev", "lo")
+            ranges.append(private_pod_cidr(spec))
+    assert ranges == ["10.200.0.0/16", "10.244.0.0/16", "172.29.0.0/16"]
+
+
+def test_pods_stay_in_a_range_that_the_user_chose() -> None:
+    assert private_pod_cidr(replace(LOOPBACK, has_own_pod_cidr=True)) == LOOPBACK.pod_cidr
 
 
 def test_cidrs_of_stopped_clusters_are_not_reused() -> None:
