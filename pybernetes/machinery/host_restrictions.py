@@ -85,11 +85,12 @@ NOT_DELEGATED: Final = Restriction(
 )
 NO_SCOPE: Final = Restriction("this node was started without cgroups", RESTART)
 
-# What a user namespace cannot give to a pod, by the field that requests it.
+# What a rootless node refuses, by the field that requests it.
 NEEDS_ROOT: Final = {
     "hostPID": Restriction("only root may mount the host's /proc", _USE_ROOT),
     "hostUsers: false": Restriction("one user's IDs do not suffice for each pod", _USE_ROOT),
-    "privileged": Restriction("only root may use the host's devices and kernel", _USE_ROOT),
+    "privileged": Restriction("this cluster was not started with --full", USE_FULL),
+    "mountPropagation: Bidirectional": Restriction("only root may mount on the host", _USE_ROOT),
 }
 
 _WAITING: Final = re.compile(r"the container needs namespaces for \w+, but (.*?)\. Fix: .*")

@@ -170,8 +170,8 @@ def needs_root(inquiry: Inquiry, pod: Pod, message: str) -> Cause | None:
     if (refusal := host_restrictions.parse_needs_root(message)) is None:
         return None
     field, restriction = refusal
-    summary = f"{inquiry.subject(pod)} sets {field}, which a rootless node does not support."
-    step = f"Remove {field}, or run the pod on a root cluster: {restriction.fix}"
+    summary = f"{inquiry.subject(pod)} sets {field}, which its rootless node does not support."
+    step = f"Remove {field}, or use a cluster that supports it: {restriction.fix}"
     return Cause("NeedsRoot", summary, (Ref.of(pod),), [restriction.cause], step)
 
 

@@ -16,6 +16,8 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
+from pybernetes.machinery.host_restrictions import format_needs_root
+
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
@@ -271,6 +273,8 @@ def _propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], N
     if not (source.is_relative_to(root) and is_root()):
         if only_receives and holder.is_slave:
             return mount.propagation
+        if not only_receives and user_namespace.is_inside():
+            raise ConfigError(format_needs_root("mountPropagation: Bidirectional"))
         text = f"path {source} is mounted on {holder.path} but it is not a shared mount"
         fix = shlex.join(["mount", "--make-rshared", str(holder.path)])
         if not only_receives:

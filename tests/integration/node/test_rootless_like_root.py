@@ -6,6 +6,7 @@ Set ROOTLESS_SEEDS=0-200 for more pods.
 import os
 import random
 import re
+import shlex
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -44,6 +45,7 @@ VOLUMES: dict[str, dict[str, Any]] = {
     "token": {"projected": {"sources": [{"serviceAccountToken": {"path": "sub"}}]}},
     "image": {"image": {"reference": "example.com/root:1"}},
 }
+WRITABLE = ("disk", "memory", "claim")
 OBJECTS = """
 {apiVersion: v1, kind: ConfigMap, metadata: {name: data}, data: {sub: text}}
 ---
@@ -95,19 +97,20 @@ def some(rng: random.Random, **fields: Any) -> dict[str, Any]:
 def actions(rng: random.Random, mounts: list[dict[str, Any]]) -> str:
     """Return commands that change files, and print whether they may."""
     places = ["/", "/tmp", "/dev/shm", "/srv/app", "/srv/shared", "/srv/declared"]
-    places += [each["mountPath"] for each in mounts] * 3
+    places += [each["mountPath"] for each in mounts]
+    places += [f"/v/{each['name']}" for each in mounts if each["name"] in WRITABLE] * 4
     commands = []
-    for _ in range(12):
-        path = f"{rng.choice(places)}/{rng.choice(('', 'a', 'a', 'sub', 'sub/a'))}"
+    for path in (f"{each}/{rng.choice(('a', 'b', 'sub'))}" for each in rng.sample(places, 8)):
+        create = rng.choice(("mkdir", "echo text >", "su app -c 'touch $0'"))
         verbs = (
-            *("mkdir", "mkdir", "echo text >", "cat", "rm", "su app -c 'touch $0'"),
+            *("cat", "rm -r", "echo more >>"),
             f"chown {rng.choice(IDS)}:{rng.choice(IDS)}",
             f"chgrp {rng.choice(IDS)}",
-            f"chmod {rng.choice((700, 770, 2775, 1777))}",
+            f"chmod {rng.choice((700, 770, 775, 1777))}",
         )
-        command = f"{rng.choice(verbs)} {path}"
-        commands.append(f'({command}) >/dev/null 2>&1; echo "$? "{command!r} >/dev/stdout')
-    return "\n".join(commands)
+        commands += [f"{create} {path}", f"{rng.choice(verbs)} {path}"]
+    report = '({}) >/dev/null 2>&1; echo "$? "{} >/dev/stdout'
+    return "\n".join(report.format(each, shlex.quote(each)) for each in commands)
 
 
 def container(rng: random.Random, name: str, *, is_init: bool) -> tuple[dict[str, Any], str]:

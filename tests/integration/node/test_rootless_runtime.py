@@ -105,7 +105,7 @@ def test_rootless_containers_support_volumes_and_run_as_user() -> None:
     )
     assert run.returncode == 0, run.stderr
     plain, as_root, command, error = json.loads(run.stdout)
-    assert error == "container main is privileged, which a rootless node does not support"
+    assert error.startswith("privileged is not supported on a rootless node, because")
     assert plain == [str(os.getuid() or NOBODY)]
     assert as_root == ["0", "0", "hello", "/proc/1"]
     error = command.pop(3)

@@ -34,6 +34,11 @@ LAYERS = (
 )
 IMAGE = archive("app:1", *LAYERS, Env=["PATH=/bin"], User="app")
 TOKEN = "wc -c </var/run/secrets/kubernetes.io/serviceaccount/token >/dev/null"
+PRIVILEGED = {"securityContext": {"privileged": True, "runAsUser": 0}}
+SHARES_MOUNTS = PRIVILEGED | {
+    "volumeMounts": [{"name": "v", "mountPath": "/v", "mountPropagation": "Bidirectional"}]
+}
+HOST_TMP = {"hostPath": {"path": "/tmp"}}
 CLAIM = """
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -129,6 +134,15 @@ def test_a_pod_in_the_hosts_namespaces_has_consistent_cgroup_mounts(pyb: Pyb) ->
     assert [each for each in words if each.startswith("/..")] == []
 
 
+@pytest.mark.parametrize("on_host", [False, True])
+def test_a_privileged_container_controls_only_its_own_namespaces(pyb: Pyb, on_host: bool) -> None:
+    script = "busybox mount -t tmpfs none /v; [ ! -O /proc/sys/vm ]; [ ! -e /dev/kmsg ]"
+    script += "; [ -O /proc/sys/net/ipv4/ip_forward ] && echo own || echo host"
+    manifest = pod("privileged", script, container=PRIVILEGED, hostNetwork=on_host)
+    assert output(pyb, manifest) == ["host" if on_host else "own"]
+    until(lambda: "PrivilegedInUserNamespace" in {x["reason"] for x in pyb.list("events")}, True)
+
+
 @pytest.mark.needs("kubectl")
 def test_a_debug_container_sees_its_target(pyb: Pyb) -> None:
     pyb.apply(pod("target", "exec sleep 1d"))
@@ -145,7 +159,7 @@ def test_a_debug_container_sees_its_target(pyb: Pyb) -> None:
     [
         ("hostPID", {"hostPID": True}),
         ("hostUsers: false", {"hostUsers": False}),
-        ("privileged", {"container": {"securityContext": {"privileged": True}}}),
+        ("mountPropagation: Bidirectional", {"container": SHARES_MOUNTS, "volume": HOST_TMP}),
     ],
 )
 def test_why_names_a_field_that_needs_root(
@@ -153,7 +167,7 @@ def test_why_names_a_field_that_needs_root(
 ) -> None:
     pyb.apply(pod("refused", "true", **spec))
     until(lambda: any(field in each["message"] for each in pyb.list("events")), True)
-    text = f"sets {field}, which a rootless node does not support"
+    text = f"sets {field}, which its rootless node does not support"
     until(lambda: text in said(user, "why", "-n", pyb.namespace, "pod/refused"), True)
 
 

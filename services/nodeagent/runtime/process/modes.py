@@ -5,7 +5,7 @@ from typing import Final
 
 from pybernetes.machinery.host_restrictions import Restriction, format_needs_root, format_waiting
 
-from ...host.privileges import can_switch_users, is_host_root
+from ...host.privileges import can_switch_users, is_host_root, is_root
 from ..protocol import BoundMount, ContainerConfig, StartError
 
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -19,7 +19,7 @@ def rootless_mode(
     Differs: a `plain` container gets no service account token. Raises StartError for a container
     that needs more than this agent is allowed to do.
     """
-    if config.security.privileged and not is_host_root():
+    if config.security.privileged and not is_root():
         raise StartError("CreateContainerError", format_needs_root("privileged"))
     is_other_user = config.user not in (None, os.getuid()) or config.group not in (
         None,

@@ -2,13 +2,15 @@
 
 import os
 import socket
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.host_restrictions import USE_FULL
 
 from ...config import Config
+from ..protocol import ContainerConfig
 from .files import PodFiles
 from .network import interface_of, within
 
@@ -18,7 +20,6 @@ SHARED: Final = (
     "The pod shares the host's network: it has no cluster DNS, cannot reach the kubernetes"
     " Service, and cannot listen on a port that another pod or program uses"
 )
-NOT_SHARED: Final = f"Without root, shareProcessNamespace needs --full: {USE_FULL}"
 
 
 def add_node(holder: RootlessNetwork, node: Config) -> None:
@@ -48,6 +49,16 @@ def remove_pod(holder: RootlessNetwork, files: PodFiles) -> None:
 def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> socket.socket:
     """Return a TCP socket in a pod's network namespace. Raises OSError."""
     return holder.call("pod_socket", path=str(namespace), family=family)[1][0]
+
+
+def limitations(sandbox: dict[str, Any], config: ContainerConfig) -> Iterator[tuple[str, str]]:
+    """Yield an event for each setting that a container in a user namespace gets only in part."""
+    if sandbox.get("share_processes") and not sandbox.get("pause"):
+        text = f"Without root, shareProcessNamespace needs --full: {USE_FULL}"
+        yield "ProcessNamespaceNotShared", text
+    if config.security.privileged:
+        text = "The node is rootless, so privileged gives no access to the host's devices or kernel"
+        yield "PrivilegedInUserNamespace", text
 
 
 def warning(failure: str, files: PodFiles, container: str) -> str:

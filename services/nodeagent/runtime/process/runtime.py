@@ -232,8 +232,8 @@ class ProcessRuntime(ContainerRuntime):
             )
             if spec["mode"] == "user":
                 await owners.adapt(spec, config.mounts, self._images.store, locks)
-                if sandbox.get("share_processes") and not sandbox.get("pause"):
-                    emit("ProcessNamespaceNotShared", rootless.NOT_SHARED)
+                for reason, text in rootless.limitations(sandbox, config):
+                    emit(reason, text)
             try:
                 spec |= await in_thread(
                     self._groups.add_container, group, config.name, config.limits

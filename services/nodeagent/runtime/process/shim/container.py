@@ -84,7 +84,7 @@ def enter_namespaces(spec: Spec) -> None:
                 call("setns", file.fileno(), kind)
     flags = CLONE_NEWNS | CLONE_NEWUTS
     flags |= 0 if spec.get("ipcns") or spec.get("host_ipc") else CLONE_NEWIPC
-    flags |= 0 if spec.get("privileged") else CLONE_NEWCGROUP
+    flags |= 0 if spec.get("privileged") and spec["mode"] == "root" else CLONE_NEWCGROUP
     call("unshare", flags)
     hostname = spec["hostname"].encode()
     call("sethostname", hostname, len(hostname))

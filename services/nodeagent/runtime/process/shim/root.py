@@ -65,7 +65,7 @@ def make_root(spec: Spec) -> None:
     is_root, mounted = spec["mode"] == "root", read_mounts()
     is_on_host = not spec.get("layers")
     is_privileged = bool(spec.get("privileged"))
-    extra_devices = host_devices() if is_privileged else []
+    extra_devices = host_devices() if is_privileged and is_root else []
     trees = {"/dev/shm": copy_mount(spec["shm"])} if spec.get("shm") else {}
     mount(None, "/", None, MS_REC | MS_PRIVATE)
     trees |= devices(spec)
