@@ -92,6 +92,10 @@ def test_suggested_fixes_enable_cpu_limits_and_lingering(vm):
     vm.user(f"{UP} --full; {LOAD}; {start('web', 'sleep 9999', memory='32Mi', cpu='500m')}")
     vm.root("eventually sh -c 'loginctl show-user dev -p State | grep lingering'")
     assert vm.user(f"kubectl exec web -- {LIMITS}").split() == [str(32 << 20), "50000", "100000"]
+    script = "awk '/ - cgroup/ {print $4, $5}' /proc/self/mountinfo; cat /proc/self/cgroup"
+    script += "; touch /tmp/a; chown 999 /tmp/a; stat -c %u /tmp/a"
+    output = vm.user(f"kubectl exec web -- sh -ec {shlex.quote(script)}")
+    assert output.split() == ["/", "/sys/fs/cgroup", "0::/", "999"]
     vm.user("pybernetes down --purge")
 
 
