@@ -30,8 +30,8 @@ def namespace_restriction() -> Restriction | None:
 
 
 def has_real_ids(spec: ClusterSpec) -> bool:
-    """Return whether the pods of a --full cluster have subordinate IDs, or will when it starts."""
-    return os.geteuid() != 0 and not (namespace_restriction() or user_id_restriction(spec))
+    """Return whether a cluster's pods run as subordinate IDs, or will when it starts."""
+    return spec.is_rootless_full and os.geteuid() != 0 and not user_id_restriction(spec)
 
 
 def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:

@@ -99,7 +99,7 @@ def _tagged(images: list[str], name: str) -> list[str]:
 
 def _unpack(spec: ClusterSpec, archive: Path, name: str) -> list[str]:
     """Load an archive into the process runtime's store. Raises ImageError."""
-    if not (spec.is_rootless_full and host_isolation.has_real_ids(spec)):
+    if not host_isolation.has_real_ids(spec):
         return load.load(spec.image_store, archive, name)
     command = (*load.PROGRAM, str(spec.image_store), str(archive), name)
     result = subprocess.run(command, capture_output=True, text=True, check=False, close_fds=False)

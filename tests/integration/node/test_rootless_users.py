@@ -16,7 +16,7 @@ from pybernetes.pytest import Clusters, Pyb
 from tests.support.image_layers import Entry, archive, busybox, folder, layer, link
 from tests.support.image_layers import image as registry_image
 from tests.support.image_registry import ImageRegistry
-from tests.support.rootless_user import ID_COUNT, NOBODY, RootlessUser, rootless_user
+from tests.support.rootless_user import FIRST_ID, ID_COUNT, NOBODY, RootlessUser, rootless_user
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("root", "busybox"), pytest.mark.timeout(400)]
@@ -125,6 +125,9 @@ def test_a_container_with_the_users_own_directory_acts_as_that_user(
     script, volume = f"id -u; {TOKEN}; touch /v/a /srv/app/a", {"hostPath": {"path": str(project)}}
     assert output(pyb, pod("host", script, volume, securityContext={"runAsUser": 101})) == ["101"]
     assert (project / "a").stat().st_uid == NOBODY
+    as_root = {"runAsUser": 0, "runAsGroup": 472}
+    output(pyb, pod("chown", "chown 472:472 /v/a", volume, securityContext=as_root))
+    assert (project / "a").stat().st_uid == FIRST_ID + 471
 
 
 def test_a_pod_in_the_hosts_namespaces_has_consistent_cgroup_mounts(pyb: Pyb) -> None:

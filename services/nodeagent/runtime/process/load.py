@@ -14,7 +14,7 @@ from ...core.images.manifests import ImageError
 from ...host import user_namespace
 from ...images import archives
 from ...images.store import Store
-from .namespaces import explain_image_error
+from .namespaces import explain_image_error, restriction
 from .shim import system, users
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
@@ -36,8 +36,9 @@ def main(directory: str, archive: str, name: str) -> None:
     """Exit with the cause of a failure."""
     on_host = user_namespace.host_ids()
     try:
-        users.enter_own()
-        user_namespace.record_entry(on_host)
+        if restriction(network=False) is None:  # otherwise `load` fails, and names it
+            users.enter_own()
+            user_namespace.record_entry(on_host)
         sys.stdout.write("\n".join(load(Path(directory), Path(archive), name)))
     except (ImageError, OSError, system.StartError) as error:
         sys.exit(str(error))

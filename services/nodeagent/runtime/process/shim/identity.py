@@ -48,20 +48,25 @@ def table(path: str) -> list[list[str]]:
     return []
 
 
+def has_real_ids(spec: Spec) -> bool:
+    """Return whether a rootless container may be any user. Root loses no file by that."""
+    return bool(spec.get("real_ids") or (spec.get("inside_userns") and not spec["uid"]))
+
+
 def has_own_ids(spec: Spec) -> bool:
     """Return whether the container can switch to its IDs, and needs no further user namespace."""
     if spec["mode"] != "user":
         return not spec.get("users")
     uid, gid = spec["uid"] or 0, spec["gid"] or 0
     is_mapped = uid <= users.last_id("uid_map") and gid <= users.last_id("gid_map")
-    return bool(spec.get("real_ids")) and is_mapped
+    return has_real_ids(spec) and is_mapped
 
 
 def take(spec: Spec) -> None:
     """Switch to the container's user and groups, dropping all other groups."""
     uid, gid, groups = spec.get("uid"), spec.get("gid"), spec.get("groups") or []
     if spec["mode"] == "user":
-        take_rootless(uid or 0, gid or 0, groups, is_real=bool(spec.get("real_ids")))
+        take_rootless(uid or 0, gid or 0, groups, is_real=has_real_ids(spec))
         return
     if spec["mode"] == "root":
         chown_streams((uid or 0) + spec.get("first_user", 0))

@@ -3,6 +3,7 @@
 import os
 import stat
 from collections.abc import Sequence
+from contextlib import nullcontext, suppress
 
 from . import users
 from .system import (
@@ -70,7 +71,9 @@ def make_sys(groups: Sequence[Mounted], host_sys: str, spec: Spec) -> None:
         mount("tmpfs", CGROUPS, "tmpfs", NOSUID_NODEV_NOEXEC, "mode=755,size=64k")
     for path, kind, options in groups:
         os.makedirs(path, exist_ok=True)
-        mount(kind, path, kind, flags, options)
+        # Rootless, a sandbox may forbid it. Programs then find no limits, as without cgroups.
+        with suppress(StartError) if spec["mode"] == "user" else nullcontext():
+            mount(kind, path, kind, flags, options)
     if is_v1:
         mount(None, CGROUPS, None, MS_BIND | MS_REMOUNT | flags)
 
