@@ -10,9 +10,11 @@ from typing import Any
 
 import pytest
 
+from pybernetes.api.core_v1 import Pod
 from pybernetes.cluster import run_dir
 from pybernetes.machinery.host_restrictions import RESTART, USE_FULL
 from pybernetes.pytest import Clusters, Pyb
+from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 from tests.support.image_layers import Entry, archive, busybox, folder, layer, link
 from tests.support.image_layers import image as registry_image
 from tests.support.image_registry import ImageRegistry
@@ -196,7 +198,8 @@ def test_memory_volumes_outlive_the_agent_and_pods_restart_with_the_network(
     os.kill(run_dir.running_pids(user.spec.run)["node-1"], signal.SIGKILL)
     user.up()
     pyb.settle()
-    pyb.exec("kept", "busybox", "killall", "sleep")
+    files = PodFiles(user.spec.data_dir / "nodes/node-1/pods" / pyb.get(Pod, "kept").metadata.uid)
+    os.kill(files.runs("main")[0].state()["pid"], signal.SIGKILL)
     wait_for_run(1)
     until(runs, ["a", "a", "b", "b"])
     os.kill(run_dir.running_pids(user.spec.run)["network"], signal.SIGKILL)
