@@ -25,16 +25,12 @@ pytestmark = [pytest.mark.needs("root", "busybox"), pytest.mark.timeout(400)]
 
 WAIT_S = 120
 LARGE_ID = 1_000_660_000
-LAYERS = (
-    busybox(),
-    layer(
-        *(link(f"bin/{name}", "busybox") for name in ("chmod", "chown", "mkdir", "su", "wc")),
-        Entry("etc/passwd", b"root:x:0:0::/:/bin/sh\napp:x:101:101::/:/bin/sh\n"),
-        folder("srv/app", 0o700, owner=101),
-        folder("srv/large", 0o700, owner=LARGE_ID),
-    ),
+FILES = layer(
+    *(link(f"bin/{name}", "busybox") for name in ("chmod", "chown", "mkdir", "su", "wc")),
+    Entry("etc/passwd", b"root:x:0:0::/:/bin/sh\napp:x:101:101::/:/bin/sh\n"),
+    folder("srv/app", 0o700, owner=101),
+    folder("srv/large", 0o700, owner=LARGE_ID),
 )
-IMAGE = archive("app:1", *LAYERS, Env=["PATH=/bin"], User="app")
 TOKEN = "wc -c </var/run/secrets/kubernetes.io/serviceaccount/token >/dev/null"
 PRIVILEGED = {"securityContext": {"privileged": True, "runAsUser": 0}}
 SHARES_MOUNTS = PRIVILEGED | {
@@ -47,6 +43,10 @@ kind: PersistentVolumeClaim
 metadata: {name: data}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 """
+
+
+def app_image() -> bytes:
+    return archive("app:1", busybox(), FILES, Env=["PATH=/bin"], User="app")
 
 
 def pod(name: str, script: str, volume: Any = None, image: str = "app:1", **spec: Any) -> Any:
@@ -88,7 +88,7 @@ def started(user: RootlessUser, factory: Clusters, *flags: str) -> Iterator[Pyb]
 def user() -> Iterator[RootlessUser]:
     with rootless_user() as user:
         user.up("--full")
-        user.load(IMAGE)
+        user.load(app_image())
         yield user
 
 
@@ -219,7 +219,7 @@ def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: 
     switches = pod("switches", "su app -c 'touch /srv/app/a'", securityContext={"runAsUser": 0})
     with rootless_user() as user:
         with started(user, pyb_factory, "--runtime=process") as pyb:
-            user.load(IMAGE)
+            user.load(app_image())
             pyb.apply(CLAIM)
             assert append(pyb, "one") == ["one"]
             output(pyb, switches, "Failed")
@@ -229,7 +229,7 @@ def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: 
             pyb.kubectl("delete", "pod", "switches")
             output(pyb, switches, "Failed")
             assert "stored without the owners" in said(user, "why", "pod/switches")
-            user.load(IMAGE)
+            user.load(app_image())
             pyb.kubectl("delete", "pod", "switches")
             output(pyb, switches)
             assert append(pyb, "three") == ["one", "two", "three"]
@@ -243,7 +243,7 @@ def test_new_subordinate_ids_need_a_restart_and_another_pull(pyb_factory: Cluste
         return pod(name, script, image=image, container=always, securityContext={"fsGroup": 7})
 
     with rootless_user() as user, ImageRegistry() as registry:
-        image = registry.add("app:1", registry_image(*LAYERS, Env=["PATH=/bin"]))
+        image = registry.add("app:1", registry_image(busybox(), FILES, Env=["PATH=/bin"]))
         user.set_subordinate_ids(0)
         with started(user, pyb_factory, "--full") as pyb:
             assert output(pyb, chown("before", image), "Failed")[0] == "0"
