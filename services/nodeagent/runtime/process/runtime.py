@@ -15,7 +15,6 @@ from dataclasses import asdict
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.timers import MovableClock
@@ -247,7 +246,9 @@ class ProcessRuntime(ContainerRuntime):
             if config.log_link:  # collectors expect an id of 64 hex digits
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
                 log_links.add(config.log_link, digest)
-            await finish(self._start(uid, config, spec))
+            for old in files.outdated_runs(config.name, config.attempt):
+                await in_thread(remove, old.path)  # its writable layer may be large
+            await finish(self._start(uid, files.new_run(config.name, config.attempt, spec)))
         if text := self._groups.not_enforced(group, config.limits):
             emit("LimitsNotEnforced", text)
         if image is None and self._config.images != NEVER:
@@ -262,12 +263,8 @@ class ProcessRuntime(ContainerRuntime):
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
 
-    async def _start(self, uid: str, config: ContainerConfig, spec: dict[str, Any]) -> None:
+    async def _start(self, uid: str, run: RunFiles) -> None:
         """Start a shim, wait until its process runs, and watch for its exit."""
-        files = PodFiles(self._root / uid)
-        for old in files.outdated_runs(config.name, config.attempt):
-            await in_thread(remove, old.path)  # its writable layer may be large
-        run = files.new_run(config.name, config.attempt, spec)
         try:
             async with asyncio.timeout(SHIM_START_TIMEOUT_S):
                 response = await self._shims.run(run.path)
