@@ -71,7 +71,8 @@ def said(user: RootlessUser, *arguments: str) -> str:
     """Return the output of a command that finds problems, without its line breaks."""
     command = (*user.prefix, user.program, *arguments)
     result = subprocess.run(command, capture_output=True, text=True, check=False)
-    return " ".join((result.stdout + result.stderr).split())
+    text = (result.stdout + result.stderr).replace(str(user.program), "pybernetes")  # off the PATH
+    return " ".join(text.split())
 
 
 @contextmanager
