@@ -3,7 +3,6 @@
 import argparse
 import os
 
-from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations.backup import locations
 
@@ -57,8 +56,8 @@ def _backup(arguments: argparse.Namespace) -> int:
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
     replaced = saving.check_replaceable(target, name) if name in requested else ""
-    is_down = run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run)
-    state = saving.read_offline(spec).state if (is_down or spec.fenced_by) and spec.stores else None
+    is_offline = spec.stores and (saving.is_down(spec) or spec.fenced_by)
+    state = saving.read_offline(spec).state if is_offline else None
     saved = saving.save(spec, target, name, state)
     print(f"Saved {target.url(name)}")
     if replaced:

@@ -80,6 +80,8 @@ def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
 
 def up(container: Container, arguments: argparse.Namespace) -> None:
     """Create, upgrade or start a cluster. Raises ClusterError, Failed."""
+    if arguments.archive is not None:
+        raise ClusterError("--from is not supported for a cluster in Docker")
     started_s, directory = time.monotonic(), container.directory
     overrides, saved = given_fields(arguments), data_dirs.mirrored(directory)
     # validate before the slow image build

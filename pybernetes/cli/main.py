@@ -17,7 +17,7 @@ from .arguments import Commands, NotRunningError, data_dir, follow_kubeconfig, o
 from .parser import Parser
 
 GROUPS = {
-    "run a cluster": ("up", "down", "list", "env", "kubeconfig", "load", "images"),
+    "run a cluster": ("up", "down", "list", "env", "kubeconfig", "load", "images", "save"),
     "find problems": ("status", "why", "logs", "console", "doctor", "monitoring"),
     "test applications and operators": ("kind", "envtest", "explore", "chaos"),
     "add and remove machines": ("token", "join", "leave", "remove"),

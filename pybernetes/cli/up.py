@@ -96,6 +96,11 @@ def _add_common_flags(add: Add) -> None:
         " commands remember it"
     )
     add("--in-docker", action="store_true", help=help)
+    help = (
+        "create the cluster as a copy of the one that `save` wrote to this file or s3://BUCKET/KEY,"
+        " and wait for its pods"
+    )
+    add("--from", dest="archive", metavar="FILE", help=help)
 
 
 def _add_pod_flags(add: Add) -> None:
@@ -271,10 +276,17 @@ def _up(arguments: argparse.Namespace) -> int:
     overrides = {**_machine_fields(arguments, before), **overrides}
     etcd_files = {name: path for name in external_etcd.FLAGS if (path := getattr(arguments, name))}
     try:
-        timeout_s, owner = arguments.timeout, arguments.owner
-        spec = bring_up(
-            directory, name, overrides, timeout_s, owner, etcd_files, force=arguments.force
-        )
+        if arguments.archive is None:
+            timeout_s, owner = arguments.timeout, arguments.owner
+            spec = bring_up(
+                directory, name, overrides, timeout_s, owner, etcd_files, force=arguments.force
+            )
+        elif arguments.multi_machine or arguments.etcd_servers or etcd_files:
+            raise ClusterError("--from cannot be combined with --multi-machine or --etcd-servers")
+        else:
+            from .copies import start_copy
+
+            spec = start_copy(directory, name, overrides, arguments)
     except KeyboardInterrupt:
         saved = load(directory)
         if saved is not None and run_dir.locked_by(saved.run) is not None:

@@ -5,7 +5,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -74,13 +74,14 @@ def bring_up(
     etcd_files: Mapping[str, Path] = {},
     *,
     force: bool = False,
+    reserved: Sequence[socket.socket] = (),
 ) -> ClusterSpec:
     """Start a cluster unless it is running, and print progress until it is ready.
 
     `overrides` are the ClusterSpec fields that flags set. A newly started cluster stops when the
     process `owner` exits. `etcd_files` replace those in `ClusterSpec.etcd_pki`. `force` restarts
-    services even if that loses quorum, and shrinks nodes below their pods' requests. Raises
-    ClusterError.
+    services even if that loses quorum, and shrinks nodes below their pods' requests. `reserved`
+    are the reservations of its networks, if the caller has them. Raises ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
@@ -105,7 +106,7 @@ def bring_up(
             bring_up(directory, name, others, timeout_s, owner, etcd_files)  # to read the pods
             return bring_up(directory, name, size, timeout_s)
         was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
-        spec, supervisor = _start(spec, saved, overrides, owner, etcd_content)
+        spec, supervisor = _start(spec, saved, overrides, owner, etcd_content, reserved)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
     local.require_member(spec)
@@ -174,10 +175,11 @@ def _start(
     overrides: Mapping[str, Any],
     owner: int | None,
     etcd_content: Mapping[str, bytes] = {},
+    reserved: Sequence[socket.socket] = (),
 ) -> tuple[ClusterSpec, int]:
     """Start a supervisor; return the cluster and its pid."""
     owner = launch.read(spec).living_owner if owner is None else owner
-    spec, sockets = prepare(spec, saved, overrides, owner)
+    spec, sockets = prepare(spec, saved, overrides, owner, reserved)
     external_etcd.install(spec, etcd_content)
     return spec, _fork(spec, sockets, owner)
 
@@ -243,6 +245,7 @@ def prepare(
     saved: ClusterSpec | None,
     overrides: Mapping[str, Any],
     owner: int | None = None,
+    reserved: Sequence[socket.socket] = (),
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Stop leftover services, choose addresses and ports, and save them in cluster.json.
 
@@ -271,7 +274,9 @@ def prepare(
         spec, sockets = networks.choose(spec, fixed, used_cidrs, data_dirs.networks_last_used())
         spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
     else:
-        sockets = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]
+        sockets = [*reserved] or [
+            networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS
+        ]
     claimed = ports.claim(spec.api_port, spec.api_address)
     if claimed is not None:
         sockets.append(claimed)
@@ -465,7 +470,7 @@ def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False
     launch.forget(spec)
 
 
-def purge(directory: Path) -> None:
+def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     """Delete a cluster's data directory, except for the named clusters below it."""
     from pybernetes.services.nodeagent.host import private_dirs
     from pybernetes.services.nodeagent.volumes.directories import remove
@@ -482,6 +487,6 @@ def purge(directory: Path) -> None:
         [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
     )
     for each in (directory, *parent_dirs):
-        if any(each.iterdir()):
+        if keeps_directory or any(each.iterdir()):
             return
         each.rmdir()

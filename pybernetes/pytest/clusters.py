@@ -20,6 +20,7 @@ from pybernetes.cluster.spec import (
     HOST,
     IMAGES,
     NODES_MAX,
+    ClusterError,
     ClusterSpec,
     load,
 )
@@ -136,13 +137,31 @@ class Clusters:
             releases.parse(name, [*filter(None, str(gates).split(","))])
         return name, gates
 
-    def restore(self, snapshot: "Snapshot") -> "Cluster":
-        """Return a settled in-process cluster with the settings and objects of a `Pyb.snapshot`.
+    def restore(self, snapshot: "Snapshot | os.PathLike[str] | str") -> "Cluster":
+        """Return a settled copy of a `Pyb.snapshot`, or of a file from `pybernetes save`.
 
-        When it is closed, it may stay up until `stop_idle`, so that the next call can reuse it.
+        The copy of an in-process cluster is one too. When it is closed, it may stay up until
+        `stop_idle`, so that the next call can reuse it. Raises ClusterError.
         """
         _require_linux()
-        return self._in_process(self._background.run(self._host.acquire(snapshot)))
+        if not isinstance(snapshot, str | os.PathLike):
+            if snapshot.archive is None or snapshot.is_in_process:
+                return self._in_process(self._background.run(self._host.acquire(snapshot)))
+            snapshot = snapshot.archive
+        data_dir = self._next_directory()
+        flags = f"--data-dir={data_dir}", f"--owner={os.getpid()}", f"--context={CONTEXT}"
+        try:
+            faults.run("up", f"--from={os.fspath(snapshot)}", *flags, meanwhile=_import_client)
+        except ClusterError:
+            faults.run("down", flags[0])  # it runs if only its pods are not Ready
+            raise
+        spec = load(data_dir)
+        assert spec is not None  # created by `up`
+        scratch = self._next_directory()
+        scratch.mkdir()
+        return self._add(
+            spec.kubeconfig, scratch, spec=spec, end=partial(asyncio.to_thread, _stop, spec)
+        )
 
     def stop_idle(self) -> None:
         """Stop the cluster that is kept for `restore`. Raises ClusterError if it has crashed."""

@@ -30,7 +30,7 @@ MARKER = (
     ' feature_gates="", snapshot=None, full=False):'
     " configure the `pyb` fixture;"
     ' isolation="cluster" or any other argument but full gives the test its own cluster;'
-    " snapshot names a fixture that returns pyb.snapshot();"
+    " snapshot names a fixture that returns pyb.snapshot(), or a file from `pybernetes save`;"
     " full=True, as `pybernetes up --full`, gives pods images and networks of their own"
 )
 CLUSTER_OPTIONS = (
@@ -199,7 +199,7 @@ def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
         factory = request.getfixturevalue("pyb_factory")
         (request.node.getparent(pytest.Module) or request.node).addfinalizer(factory.stop_idle)
         dedicated = factory.restore(snapshot)
-        namespace = dedicated.in_namespace(snapshot.namespace)
+        namespace = dedicated.in_namespace(getattr(snapshot, "namespace", "default"))
     else:
         dedicated = None
         if options is not None:
@@ -218,8 +218,10 @@ def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
         namespace.close(keep_objects=is_kept)
 
 
-def _snapshot(request: pytest.FixtureRequest, snapshot: object, **others: object) -> Snapshot:
-    """Return the value of the fixture that the marker's `snapshot` names."""
+def _snapshot(
+    request: pytest.FixtureRequest, snapshot: object, **others: object
+) -> Snapshot | Path:
+    """Return the file that the marker's `snapshot` names, or the value of that fixture."""
     from pybernetes.testbed.snapshot import Snapshot
 
     invalid = f"pytest.mark.pybernetes: snapshot: Invalid value: {snapshot!r}"
@@ -228,17 +230,22 @@ def _snapshot(request: pytest.FixtureRequest, snapshot: object, **others: object
             f"pytest.mark.pybernetes: {', '.join(others)}: Forbidden: a snapshot has the settings"
             " of the cluster in which it was taken"
         )
+    if isinstance(snapshot, Path):
+        return request.config.rootpath / snapshot
     if not isinstance(snapshot, str):
-        raise pytest.UsageError(f"{invalid}: must be the name of a fixture")
+        raise pytest.UsageError(f"{invalid}: must be the name of a fixture, or a path")
     try:
         value = request.getfixturevalue(snapshot)
     except pytest.FixtureLookupError as error:
         if error.argname != snapshot:
             raise
-        raise pytest.UsageError(f"{invalid}: there is no such fixture") from None
-    if not isinstance(value, Snapshot):
+        if (path := request.config.rootpath / snapshot).is_file():
+            return path
+        raise pytest.UsageError(f"{invalid}: there is no such fixture, or file {path}") from None
+    if not isinstance(value, Snapshot | Path):
         raise pytest.UsageError(
-            f"{invalid}: the fixture must return pyb.snapshot(), not {type(value).__name__}"
+            f"{invalid}: the fixture must return pyb.snapshot() or a Path,"
+            f" not {type(value).__name__}"
         )
     return value
 

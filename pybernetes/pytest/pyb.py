@@ -3,8 +3,10 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, suppress
+from dataclasses import replace
 from functools import wraps
 from pathlib import Path
+from secrets import token_hex
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
@@ -127,9 +129,11 @@ class Cluster:
             self._components = await settling.components_of(self.spec, self._exit_stack)
         await settling.settle(self._components, timeout_s, ignore_blocked=ignore_blocked)
 
-    async def snapshot_in(self, namespace: str, verb: str = "snapshot") -> "Snapshot":
+    async def snapshot_in(
+        self, namespace: str, verb: str = "snapshot", *, volumes: bool = False
+    ) -> "Snapshot":
         """The coroutine behind `Pyb.snapshot`; await it only through `run` or `arun`."""
-        if self.spec is None or self._life is None:
+        if self.spec is None or not (self._life or volumes):
             raise ValueError(
                 f"{verb}: needs a dedicated cluster: one of pyb_factory(), or"
                 ' pytest.mark.pybernetes(isolation="cluster")'
@@ -137,7 +141,8 @@ class Cluster:
         from pybernetes.testbed.snapshot import take
 
         await self.all_settled(SETTLE_S)
-        return await take(self.spec, namespace)
+        file = self.directory / f"snapshot-{token_hex(8)}.tar" if volumes else None
+        return replace(await take(self.spec, namespace, file), is_in_process=bool(self._life))
 
     def kill(self, name: str) -> None:
         """Kill a process, named as in `pybernetes status` or `"supervisor"`, with SIGKILL.
@@ -358,10 +363,10 @@ class AsyncPyb(_Common):
         __tracebackhide__ = True
         return await self.cluster.arun(self._operations.wait(kind, name, until, timeout_s))
 
-    async def snapshot(self) -> "Snapshot":
+    async def snapshot(self, *, volumes: bool = False) -> "Snapshot":
         """Return a copy of the cluster's objects, like `Pyb.snapshot`."""
         __tracebackhide__ = True
-        return await self.cluster.arun(self.cluster.snapshot_in(self.namespace))
+        return await self.cluster.arun(self.cluster.snapshot_in(self.namespace, volumes=volumes))
 
     apply = _awaited(Namespace.apply)
     patch = _awaited(Namespace.patch)
@@ -451,13 +456,14 @@ class Pyb(_Common):
         __tracebackhide__ = True
         return self.cluster.run(self._operations.wait(kind, name, until, timeout_s))
 
-    def snapshot(self) -> "Snapshot":
+    def snapshot(self, *, volumes: bool = False) -> "Snapshot":
         """Settle a dedicated cluster, and return a copy of its objects in all namespaces.
 
-        Return it from a fixture, and name that in `pytest.mark.pybernetes(snapshot=...)`.
+        Return it from a fixture, and name that in `pytest.mark.pybernetes(snapshot=...)`. With
+        `volumes`, it also has the PVs' files and the images, and the cluster may be any local one.
         """
         __tracebackhide__ = True
-        return self.cluster.run(self.cluster.snapshot_in(self.namespace))
+        return self.cluster.run(self.cluster.snapshot_in(self.namespace, volumes=volumes))
 
     apply = _blocking(Namespace.apply)
     patch = _blocking(Namespace.patch)

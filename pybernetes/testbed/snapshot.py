@@ -1,11 +1,10 @@
 """A copy of all objects of an in-process cluster, from which new clusters start.
 
-Clusters that run at the same time need different networks and directories, so a restore replaces
-those in the stored objects: cluster IP 127.96.3.4 may become 127.97.3.4.
+With volumes, it is an archive of `pybernetes save`. The objects are relocated as by `up --from`.
 """
 
+import asyncio
 import hashlib
-import re
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from datetime import timedelta
@@ -15,7 +14,8 @@ from pybernetes.cluster import plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
-from pybernetes.operations.backup import etcd, stores
+from pybernetes.operations.backup import archive, copying, destinations, etcd, saving, stores
+from pybernetes.operations.backup.relocation import relocation
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.store.backup import backups
 from pybernetes.services.store.core.key_value import KeyValue, key_value
@@ -27,7 +27,7 @@ from pybernetes.services.store.core.state import State
 class Snapshot:
     """The objects and settings of a cluster at one moment; it stays valid after the cluster stops.
 
-    It holds neither running processes nor the files of volumes.
+    It holds no running processes, and the files of volumes only if it has an `archive`.
     """
 
     namespace: str
@@ -43,24 +43,44 @@ class Snapshot:
     """The CA and the service account key, so that stored certificates and tokens stay valid."""
     clock_offset: timedelta = field(repr=False)
     """How far the cluster's clock was ahead; that of a copy starts as far ahead."""
+    archive: Path | None = None
+    """The file with its volumes and images, which `pybernetes up --from` accepts too."""
+    is_in_process: bool = field(default=True, repr=False)
 
 
-async def take(spec: ClusterSpec, namespace: str = "default") -> Snapshot:
-    """Return a snapshot of a running in-process cluster; settle it first. Raises ClusterError."""
+async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None = None) -> Snapshot:
+    """Return a snapshot of a running cluster; settle it first. Raises ClusterError.
+
+    With `file`, its volumes and images are saved there.
+    """
     if marked_nodes(spec.added_nodes_dir):
         raise ClusterError("snapshot: cannot hold the nodes that the autoscaler has added")
-    async with etcd.connect(stores.servers(spec)) as store:
-        records = tuple(
-            [
-                key_value(e.key, e.value, e.create_revision, e.mod_revision, e.version, e.lease)
-                async for page in store.pages(etcd.REGISTRY)
-                for e in page
-            ]
-        )
-        leases = await store.time_to_live({each.lease for each in records} - {0})
+    if file is None:
+        async with etcd.connect(stores.servers(spec)) as store:
+            stored = [each async for page in store.pages(etcd.REGISTRY) for each in page]
+            leases = await store.time_to_live({each.lease for each in stored} - {0})
+        revision = store.revision
+    else:
+        backup = await asyncio.to_thread(_save, spec, file)
+        stored, leases, revision = backup.keys, backup.leases, backup.manifest.revision
+    records = tuple(
+        key_value(e.key, e.value, e.create_revision, e.mod_revision, e.version, e.lease)
+        for e in stored
+    )
     keys = {name: (spec.pki / name).read_bytes() for name in plan.SHARED_KEYS}
     offset = clock.offset if isinstance(clock := cluster_clock(), MovableClock) else timedelta()
-    return Snapshot(namespace, spec, store.revision, records, leases, keys, offset)
+    return Snapshot(namespace, spec, revision, records, leases, keys, offset, file)
+
+
+def _save(spec: ClusterSpec, path: Path) -> archive.Backup:
+    saving.save_whole(spec, destinations.Directory(path.parent), path.name, is_down=False)
+    with path.open("rb") as file:
+        return archive.read(file, str(path))
+
+
+def _unpack(spec: ClusterSpec, path: Path) -> None:
+    with path.open("rb") as file:
+        copying.unpack(spec, file, archive.read(file, str(path)).parts)
 
 
 def key_cache(snapshot: Snapshot, parent: Path) -> Path:
@@ -75,7 +95,9 @@ def key_cache(snapshot: Snapshot, parent: Path) -> Path:
 
 
 async def restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
-    """Write the data directory of a new cluster's store."""
+    """Write the store, the volumes and the images of a new cluster. Raises ClusterError."""
+    if snapshot.archive is not None:
+        await asyncio.to_thread(_unpack, spec, snapshot.archive)
     move = relocation(snapshot.spec, spec)
     records = [_changed(each, move) for each in snapshot.records]
     state = State(Mvcc.restore(snapshot.revision, snapshot.revision, iter(records), iter(())))
@@ -85,26 +107,6 @@ async def restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
     members = plan.initial_cluster(spec)
     member = backups.Restore(name=name, members=members, data_dir=spec.data_dir / name, is_tls=True)
     await backups.write_member(state, member, "")
-
-
-def relocation(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
-    """Return a function that moves the addresses and paths in a text to another cluster."""
-
-    def network(cidr: str) -> bytes:
-        return cidr.removesuffix("0.0/16").encode()
-
-    prefixes = {
-        network(old.pod_cidr): network(new.pod_cidr),
-        network(old.service_cidr): network(new.service_cidr),
-    }
-    addresses = re.compile(rb"127\.(?<![\d.]127\.)\d+\.(?=\d+\.\d)")
-    old_dir, new_dir = (f"{each.data_dir}/".encode() for each in (old, new))
-
-    def move(text: bytes) -> bytes:
-        moved = addresses.sub(lambda found: prefixes.get(found[0], found[0]), text)
-        return moved.replace(old_dir, new_dir)
-
-    return move
 
 
 def _changed(record: KeyValue, change: Callable[[bytes], bytes]) -> KeyValue:

@@ -49,6 +49,7 @@ from .pods.references import ReferenceReader
 from .pods.reporter import MirrorReporter
 from .pods.static import follow_static
 from .volumes.csi import registry as csi
+from .volumes.freezer import Freezer
 from .volumes.local import LocalVolumes
 from .volumes.pods import PodVolumes
 from .volumes.sources import Sources
@@ -74,13 +75,14 @@ async def start(
     recorder = EventRecorder(client, component="kubelet", clock=clock, ids=ids, host=name)
     informers = Informers(client, tasks, managed_fields=False)
     pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
-    services, local_volumes = informers.of(Service), LocalVolumes(client, informers, config)
+    (freezer := Freezer(runtime, config.data_dir)).thaw()
+    services, local = informers.of(Service), LocalVolumes(client, informers, config, freezer)
     addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
     tokens, allocatable = Tokens(client, real), allocatable_of(config, settings)
     actions = PodActions(
         config=config,
         runtime=runtime,
-        prober=Prober(runtime, config.release),
+        prober=Prober(runtime, config.release, freezer),
         references=ReferenceReader(client, services, tokens, sources, allocatable),
         volumes=(volumes := PodVolumes(config, client, runtime, recorder)),
         devices=(devices := PodDevices(client, config)),
@@ -101,6 +103,7 @@ async def start(
     statistics = Statistics(config, runtime, groups, manager.pods, clock, manager.observed)
     images = ImageGarbageCollector(config, settings, runtime, clock)
     evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
+    freezer.pods = manager.pods
     manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
     stop_serving = await serve(
         settings, actions, manager, statistics, evictions, credentials, server, client, real, tasks
@@ -110,7 +113,7 @@ async def start(
     tasks.create_task(recorder.run(), name="events")
     tasks.create_task(manager.run(), name="pods")
     _keep(tasks, "static-pods", partial(follow_static, config, settings, manager.follow_static))
-    tasks.create_task(local_volumes.run(), name="local-volumes")
+    tasks.create_task(local.run(), name="local-volumes")
     _keep(tasks, "plugins", plugins.run)
     tasks.create_task(devices.run(), name="devices")
     tasks.create_task(volumes.drivers.run(informers), name="csi-limits")
@@ -151,7 +154,8 @@ def _with_simulator(
 
     config, runtime = actions.config, actions.runtime
     simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
-    prober = (InstantProber if config.skip_probe_delays else NoProber)(runtime, config.release)
+    kind = InstantProber if config.skip_probe_delays else NoProber
+    prober = kind(runtime, config.release, actions.prober.freezer)
     return replace(actions, prober=prober, simulator=simulator)
 
 

@@ -1,16 +1,22 @@
-"""The backup archive: a gzipped tar file that is written and read as a stream.
+"""The archive of `backup` and `save`: a tar file that is written and read as a stream.
 
 Its files, in this order: manifest.json, control-plane.json, store/000001.pb and so on (pages of
 keys in key order, as etcd's RangeResponse), leases.json, and SHA256SUMS. The reader accepts exactly
 that, and never uses a name from the archive as a path.
+
+A backup has format 1, and is gzipped. A saved cluster has format 2. It adds the frames of its
+`parts` before SHA256SUMS, as parts/NAME/000001.zst and so on, and is not gzipped, so that a reader
+can skip the layers that it has.
 """
 
 import gzip
 import io
 import os
+import re
 import tarfile
 import zlib
 from collections.abc import Iterable, Iterator
+from dataclasses import field
 from hashlib import sha256
 from typing import IO, Annotated, TypeVar
 
@@ -23,7 +29,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
-FORMAT = 1
+FORMAT, FORMAT_WITH_PARTS = 1, 2
 MANIFEST, CONTROL_PLANE, LEASES, SUMS = (
     *("manifest.json", "control-plane.json", "leases.json", "SHA256SUMS"),
 )
@@ -40,6 +46,9 @@ HEAD_BYTES = 64 << 10
 """The start of an archive that is sure to contain its manifest."""
 NUMBER_MAX = 2**62
 TTL_MAX_S = 9_000_000_000
+FRAMES_MAX = 500_000
+"""As many as SHA256SUMS can list: 2 TB of uncompressed data."""
+_FRAME = re.compile(r"parts/([a-z0-9-]{1,20})/\d{6}\.zst")
 
 T = TypeVar("T")
 Leases = dict[int, int]
@@ -65,6 +74,8 @@ class Backup:
     control_plane: bytes
     keys: list[KeyValue]
     leases: Leases
+    parts: dict[str, list[tuple[int, int]]] = field(default_factory=dict)
+    """The offset and size of each frame in the file, by part."""
 
 
 class _Version(msgspec.Struct, frozen=True):
@@ -83,10 +94,14 @@ class _Invalid(Exception):
 
 
 class Writer:
-    """Writes one archive: `add_page` any number of times, then `finish`."""
+    """Writes one archive: `add_page` repeatedly, `add_leases`, `add_frame` repeatedly, `finish`."""
 
     def __init__(self, file: IO[bytes], manifest: Manifest, control_plane: bytes) -> None:
-        self._gzip = gzip.GzipFile("", "wb", GZIP_LEVEL, file)
+        self._gzip = (
+            gzip.GzipFile("", "wb", GZIP_LEVEL, file) if manifest.format == FORMAT else None
+        )
+        self._file = self._gzip or file
+        self._frames = 0
         self._time_s = int(timestamps.parse(manifest.time).timestamp())
         self._sums: list[bytes] = []
         self._pages = 0
@@ -98,16 +113,27 @@ class Writer:
         self._pages += 1
         self._add(_page_name(self._pages), pb.RangeResponse(kvs=keys).SerializeToString())
 
-    def finish(self, leases: Leases) -> None:
-        """Complete the archive. The file stays open."""
+    def add_leases(self, leases: Leases) -> None:
+        """Add the leases of all keys."""
         self._add(LEASES, msgspec.json.encode(leases))
+
+    def add_frame(self, part: str, frame: bytes) -> None:
+        """Add the next frame of a part."""
+        self._frames += 1
+        if self._frames > FRAMES_MAX:
+            raise ClusterError("cannot save more than 2 TB of volumes and images")
+        self._add(f"parts/{part}/{self._frames:06d}.zst", frame)
+
+    def finish(self) -> None:
+        """Complete the archive. The file stays open."""
         self._add(SUMS, b"".join(self._sums))
-        self._gzip.write(bytes(2 * BLOCK_BYTES))
-        self._gzip.close()
+        self._file.write(bytes(2 * BLOCK_BYTES))
+        self.close()
 
     def close(self) -> None:
         """Release the compressor. Without `finish`, the archive is incomplete."""
-        self._gzip.close()
+        if self._gzip is not None:
+            self._gzip.close()
 
     def _add(self, name: str, content: bytes) -> None:
         if len(content) > FILE_BYTES_MAX:
@@ -115,7 +141,7 @@ class Writer:
         info = tarfile.TarInfo(name)
         info.size, info.mode, info.mtime = len(content), 0o600, self._time_s
         for chunk in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(-info.size % BLOCK_BYTES)):
-            self._gzip.write(chunk)
+            self._file.write(chunk)
         self._sums.append(_sum(name, content))
 
 
@@ -125,8 +151,10 @@ def verify(file: IO[bytes], name: str) -> None:
 
 
 def read(file: IO[bytes], name: str) -> Backup:
-    """Verify an archive, then load it. Raises ClusterError, prefixed with `name`."""
-    verify(file, name)
+    """Verify and load an archive. Raises ClusterError, prefixed with `name`."""
+    file.seek(0)
+    if file.read(len(GZIP_MAGIC)) == GZIP_MAGIC:  # a small file could otherwise fill the memory
+        verify(file, name)
     return _read(file, name, keeps_keys=True)
 
 
@@ -152,9 +180,9 @@ def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
                 " `pybernetes-store snapshot restore`"
             )
         if not start.startswith(GZIP_MAGIC):  # some browsers decompress what they download
-            return _parse(_files(file), keeps_keys=keeps_keys)
+            return _parse(_files(file), file, keeps_keys=keeps_keys)
         with gzip.GzipFile("", "rb", fileobj=file) as decompressed:
-            return _parse(_files(decompressed), keeps_keys=keeps_keys)
+            return _parse(_files(decompressed), None, keeps_keys=keeps_keys)
     except _Invalid as error:
         raise ClusterError(f"{name}: {error}") from None
     except EOFError:
@@ -172,7 +200,7 @@ def _files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
     left = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_SHARE
     while True:
         info = _header(stream.read(BLOCK_BYTES), is_first=not sums)
-        if (left := left - info.size - BLOCK_BYTES) < 0:
+        if (left := left - BLOCK_BYTES - (0 if _FRAME.fullmatch(info.name) else info.size)) < 0:
             raise _Invalid("the archive is too large for this machine's memory")
         content, padding = stream.read(info.size), stream.read(-info.size % BLOCK_BYTES)
         if len(content) < info.size:
@@ -211,8 +239,13 @@ def _header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
     return info
 
 
-def _parse(files: Iterator[tuple[str, bytes]], *, keeps_keys: bool) -> Backup:
+def _parse(
+    files: Iterator[tuple[str, bytes]], plain: IO[bytes] | None, *, keeps_keys: bool
+) -> Backup:
+    """Parse `files`; `plain` is the file that they are read from, unless it is gzipped."""
     manifest = _manifest(next(files)[1])
+    if manifest.format == FORMAT_WITH_PARTS and plain is None:
+        raise _Invalid("the archive was compressed again; decompress it with gunzip")
     name, control_plane = next(files, (SUMS, b""))
     _expect(name, CONTROL_PLANE)
     keys: list[KeyValue] = []
@@ -230,16 +263,21 @@ def _parse(files: Iterator[tuple[str, bytes]], *, keeps_keys: bool) -> Backup:
     leases = _decode(name, content, dict[int, int])
     if leases.keys() != used or not all(0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values()):
         raise _Invalid(f"the archive is damaged: {LEASES} does not match the keys")
-    _expect(next(files, (SUMS, b""))[0], SUMS)
-    return Backup(manifest, control_plane, keys, leases)
+    backup = Backup(manifest, control_plane, keys, leases)
+    for name, content in files:
+        if plain is None or manifest.format == FORMAT or not (frame := _FRAME.fullmatch(name)):
+            raise _Invalid(f"the archive has {name!r} where {SUMS} should be")
+        offset = plain.tell() - len(content) - -len(content) % BLOCK_BYTES
+        backup.parts.setdefault(frame[1], []).append((offset, len(content)))
+    return backup
 
 
 def _manifest(content: bytes) -> Manifest:
     version = _decode(MANIFEST, content, _Version)
-    if version.format != FORMAT:
+    if version.format not in (FORMAT, FORMAT_WITH_PARTS):
         raise _Invalid(
             f"the archive has format {version.format}, from pybernetes {version.version!r}; this"
-            f" version reads format {FORMAT}: upgrade pybernetes"
+            f" version reads formats {FORMAT} and {FORMAT_WITH_PARTS}: upgrade pybernetes"
         )
     manifest = _decode(MANIFEST, content, Manifest)
     if not (manifest.version + manifest.time + manifest.machine).isprintable():

@@ -1,10 +1,12 @@
 """Archive storage: a directory, or a prefix in an S3 bucket."""
 
+import fcntl
+import glob
 import os
 import stat
 import tempfile
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import IO, Protocol
 
@@ -56,17 +58,28 @@ class Directory:
         if path.exists() and not path.is_file():
             raise ClusterError(f"{path} is not a regular file")
         self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._remove_abandoned(name)
         descriptor, partial = tempfile.mkstemp(PARTIAL, f"{name}.", self._path)
         try:
             with errors_at(path), open(descriptor, "w+b") as file:
+                with suppress(OSError):  # some network file systems have no locks
+                    fcntl.flock(file, fcntl.LOCK_EX)
                 yield file
                 file.flush()
                 os.fsync(descriptor)
-            os.replace(partial, path)
+                os.replace(partial, path)
         finally:
             Path(partial).unlink(missing_ok=True)
         with errors_at(path):
             sync_directory(self._path)
+
+    def _remove_abandoned(self, name: str) -> None:
+        """Remove what killed writers of this name have left. A writer locks before it writes."""
+        for path in self._path.glob(f"{glob.escape(name)}.????????{PARTIAL}"):
+            with suppress(OSError), path.open("rb") as file:  # in use, or another user's
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                if path.stat().st_size:
+                    path.unlink()
 
     def open(self, name: str) -> IO[bytes]:
         path = self._path / name

@@ -26,6 +26,8 @@ class Progress:
     """Whether the data directory has been changed."""
     is_recovery: bool = False
     is_copy: bool = False
+    is_new: bool = False
+    """Whether `up --from` is creating the cluster."""
 
 
 def read(data_dir: Path) -> Progress | None:
@@ -49,6 +51,8 @@ def refuse_half_restored(data_dir: Path) -> None:
     if progress is not None and progress.is_replacing:
         command = "recover" if progress.is_recovery else f"restore {shlex.quote(progress.archive)}"
         command += " --copy" * progress.is_copy
+        if progress.is_new:
+            command = f"up --from {shlex.quote(progress.archive)}"
         raise ClusterError(
             f"{data_dir}: a restore is running or was interrupted; run `pybernetes {command}`"
             " again, with the same flags"

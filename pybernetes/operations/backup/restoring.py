@@ -5,10 +5,11 @@ import os
 import secrets
 import shutil
 from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import IO, Any
 
 from pybernetes.cluster import hints, launch, networks, ports, preflight, run_dir
 from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, load, save
@@ -110,11 +111,22 @@ def read(location: str, spec: ClusterSpec | None) -> Backup:
     """Verify and load an archive, with the S3 credentials of `spec` if this process has none."""
     if spec is not None:
         settings.default_to_saved_credentials(spec)
+    with opened(location) as file:
+        backup = archive.read(file, location)
+    if backup.parts:
+        raise ClusterError(
+            f"{location}: `restore` would leave out this archive's volumes and images; use"
+            " `pybernetes up --from`"
+        )
+    return backup
+
+
+def opened(location: str) -> AbstractContextManager[IO[bytes]]:
+    """Return an archive as a file. Raises ClusterError, OSError."""
     directory, name = locations.split(location)
     if not name:
         raise ClusterError(f"{location}: name one archive")
-    with destinations.destination(directory).open(name) as file:
-        return archive.read(file, location)
+    return destinations.destination(directory).open(name)
 
 
 def _as_machine(
@@ -183,11 +195,18 @@ def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
 
 def _shared(shared: Shared, spec: ClusterSpec, original: ClusterSpec, request: Request) -> Shared:
     """Return the files and variables to install: those that fit this machine and its store."""
-    dropped = "pki/" if request.is_copy else ETCD_PKI
-    files = {name: data for name, data in shared.files.items() if not name.startswith(dropped)}
+    shared = for_machine(shared, spec, original, "pki/" if request.is_copy else ETCD_PKI)
     content = external_etcd.check(spec, spec, request.etcd_files)
     for name in external_etcd.FLAGS if spec.etcd_servers.startswith("https:") else ():
-        files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
+        shared.files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
+    return shared
+
+
+def for_machine(
+    shared: Shared, spec: ClusterSpec, original: ClusterSpec, dropped: str = ETCD_PKI
+) -> Shared:
+    """Return the variables that fit this machine, and the files without the prefix `dropped`."""
+    files = {name: data for name, data in shared.files.items() if not name.startswith(dropped)}
     variables = shared.environment
     if original.machine not in ("", spec.machine):
         variables = {k: v for k, v in variables.items() if not k.startswith(NODE_VARIABLES)}
@@ -209,6 +228,11 @@ def _write(
     if old is not None:
         _set_aside(old)
     save(spec)  # first: a directory with other files but no cluster.json is refused
+    return install(spec, shared, backup)
+
+
+def install(spec: ClusterSpec, shared: Shared, backup: Backup) -> ClusterSpec:
+    """Write the keys, the settings and the store, and allow the cluster to start."""
     spec.pki.mkdir(exist_ok=True, mode=0o700)  # otherwise `up` would treat the cluster as new
     spec = control_plane_files.install(spec, shared)
     has_file = control_plane.SIMULATED_CONFIG in shared.files

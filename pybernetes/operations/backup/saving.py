@@ -2,27 +2,31 @@
 
 import asyncio
 import os
+import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, nullcontext
+from dataclasses import replace
 from typing import IO
 
 import pybernetes
-from pybernetes.cluster import store_data
+from pybernetes.cluster import run_dir, store_data
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
+from pybernetes.services.nodeagent.uninterrupted import in_thread
 from pybernetes.services.store.backup.offline import Replayed, replay
 from pybernetes.services.store.core.state import State
 from pybernetes.services.store.storage.directory import WrongDirectory
 
-from . import archive, control_plane, etcd, stores
+from . import archive, control_plane, engine_images, etcd, freezing, outside, parts, stores
 from .archive import Manifest
 from .destinations import SUFFIX, Destination
+from .relocation import ENCRYPTED
 
 PAGE_BYTES = 4 << 20
-ENCRYPTED = b"k8s:enc:"
 ENCRYPTION = "PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"
 
 
@@ -33,6 +37,11 @@ class Saved:
     manifest: Manifest
     keys: int
     size_bytes: int
+    paused: int = 0
+    """The number of containers that were paused."""
+    paused_s: float = 0.0
+    unsaved: Sequence[str] = ()
+    """The volumes whose data it lacks."""
 
 
 def name_prefix(spec: ClusterSpec) -> str:
@@ -47,14 +56,51 @@ def archive_name(prefix: str) -> str:
 
 def save(spec: ClusterSpec, target: Destination, name: str, state: State | None = None) -> Saved:
     """Write an archive of `state`, or else of the running store. Raises ClusterError or OSError."""
-    with target.create(name) as file:
-        content = _Content(spec, file)
-        if state is None:
-            asyncio.run(_copy_live(spec, content))
-        else:
-            _copy_state(state, content)
-        archive.verify(file, target.url(name))
-        return Saved(content.manifest, content.keys, file.seek(0, os.SEEK_END))
+    with target.create(name) as file, closing(_Content(spec, file, archive.FORMAT)) as content:
+        asyncio.run(_copy_keys(spec, content, state))
+        return content.finish(target.url(name))
+
+
+def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bool) -> Saved:
+    """Write an archive that also has the volumes and images. Raises ClusterError or OSError.
+
+    Images come last: those that the objects name were there before, and do not change.
+    """
+    if spec.machine:
+        raise ClusterError("a multi-machine cluster cannot be saved; use `pybernetes backup`")
+    choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
+    runtime = choice.runtime if choice else spec.runtime
+    spec = replace(spec, runtime=runtime) if runtime == "process" else spec
+    state = read_offline(spec).state if is_down and spec.stores else None
+
+    async def copy(content: _Content) -> int:
+        async with nullcontext(0) if is_down else freezing.frozen(spec) as paused:
+            await _copy_keys(spec, content, state)
+            with closing(parts.packed("volumes", spec.data_dir)) as frames:
+                while frame := await in_thread(next, frames, None):  # the nodes' calls stay alive
+                    content.writer.add_frame(*frame)
+        return paused
+
+    with (
+        target.create(name) as file,
+        closing(_Content(spec, file, archive.FORMAT_WITH_PARTS)) as content,
+    ):
+        started_s = time.monotonic()
+        paused, paused_s = asyncio.run(copy(content)), time.monotonic() - started_s
+        if is_down and run_dir.locked_by(spec.run) is not None:
+            raise ClusterError("the cluster was started while it was being saved; try again")
+        unsaved = outside.volumes(content.kept, spec)
+        if runtime == "process":
+            content.add_frames(parts.packed("images", spec.data_dir))
+        elif runtime in ("docker", "cri"):
+            content.add_frames(engine_images.packed(spec, runtime, content.images))
+        saved = content.finish(target.url(name))
+    return replace(saved, paused=paused, paused_s=paused_s, unsaved=unsaved)
+
+
+def is_down(spec: ClusterSpec) -> bool:
+    """Return whether none of a cluster's services runs."""
+    return run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run)
 
 
 def check_replaceable(target: Destination, name: str) -> str:
@@ -90,30 +136,31 @@ def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
 class _Content:
     """An archive that is being written."""
 
-    manifest: Manifest
-
-    def __init__(self, spec: ClusterSpec, file: IO[bytes]) -> None:
-        self._spec, self._file = spec, file
+    def __init__(self, spec: ClusterSpec, file: IO[bytes], format: int) -> None:
+        self._spec, self._file, self._format = spec, file, format
         self._shared = control_plane.collect(spec)
-        self._leases: set[int] = set()
-        self.keys = 0
+        self._open = ExitStack()
+        self._keys = 0
+        self.leases: set[int] = set()
+        self.kept: list[KeyValue] = []
+        """For a saved cluster, the keys that `outside` reads."""
+        self.images: set[str] = set()
+        """For a saved cluster, the images that its objects name."""
 
-    @contextmanager
-    def at(self, revision: int) -> Iterator[archive.Writer]:
+    def begin(self, revision: int) -> None:
         """Start the archive of a revision."""
-        self.manifest = Manifest(
+        self._manifest = Manifest(
+            format=self._format,
             version=pybernetes.__version__,
             time=timestamps.format(SystemClock().now()),
             machine=self._spec.machine,
             revision=revision,
         )
         settings = control_plane.encode(self._spec, self._shared)
-        with closing(archive.Writer(self._file, self.manifest, settings)) as writer:
-            yield writer
-        if not self.keys:
-            raise ClusterError("the store is empty: there is nothing to back up")
+        self.writer = archive.Writer(self._file, self._manifest, settings)
+        self._open.callback(self.writer.close)
 
-    def add(self, writer: archive.Writer, keys: Sequence[KeyValue]) -> None:
+    def add(self, keys: Sequence[KeyValue]) -> None:
         """Add a page of keys."""
         has_config = self._shared.environment.get(ENCRYPTION) in self._shared.files
         if not has_config and any(each.value.startswith(ENCRYPTED) for each in keys):
@@ -121,22 +168,39 @@ class _Content:
                 "the store has encrypted objects, which a backup could not restore without the"
                 f" encryption configuration: {ENCRYPTION} must name that file"
             )
-        self._leases.update(each.lease for each in keys if each.lease)
-        self.keys += len(keys)
-        writer.add_page(keys)
+        self.leases.update(each.lease for each in keys if each.lease)
+        self._keys += len(keys)
+        self.writer.add_page(keys)
+        if self._format == archive.FORMAT_WITH_PARTS:
+            self.kept += (each for each in keys if each.key.startswith(outside.PREFIXES))
+            self.images.update(*(engine_images.named_in(each.value) for each in keys))
 
-    @property
-    def leases(self) -> list[int]:
-        """The leases of the keys that were added."""
-        return sorted(self._leases)
+    def add_frames(self, frames: parts.Frames) -> None:
+        """Add the frames of parts."""
+        with closing(frames):
+            for part, frame in frames:
+                self.writer.add_frame(part, frame)
+
+    def finish(self, url: str) -> Saved:
+        """Complete and verify the archive."""
+        if not self._keys:
+            raise ClusterError("the store is empty: there is nothing to back up")
+        self.writer.finish()
+        archive.verify(self._file, url)
+        return Saved(self._manifest, self._keys, self._file.seek(0, os.SEEK_END))
+
+    def close(self) -> None:
+        self._open.close()
 
 
-async def _copy_live(spec: ClusterSpec, content: _Content) -> None:
+async def _copy_keys(spec: ClusterSpec, content: _Content, state: State | None) -> None:
+    if state is not None:
+        return _copy_state(state, content)
     async with etcd.connect(stores.servers(spec)) as store:
-        with content.at(store.revision) as writer:
-            async for page in store.pages(etcd.REGISTRY if spec.etcd_servers else etcd.ALL_KEYS):
-                content.add(writer, page)
-            writer.finish(await store.time_to_live(content.leases))
+        content.begin(store.revision)
+        async for page in store.pages(etcd.REGISTRY if spec.etcd_servers else etcd.ALL_KEYS):
+            content.add(page)
+        content.writer.add_leases(await store.time_to_live(sorted(content.leases)))
 
 
 def _copy_state(state: State, content: _Content) -> None:
@@ -146,10 +210,10 @@ def _copy_state(state: State, content: _Content) -> None:
         )
         for record in state.mvcc.live_records(*etcd.ALL_KEYS)
     )
-    with content.at(state.mvcc.revision) as writer:
-        for page in _pages(keys):
-            content.add(writer, page)
-        writer.finish({id: state.leases.get(id).ttl_s for id in content.leases})
+    content.begin(state.mvcc.revision)
+    for page in _pages(keys):
+        content.add(page)
+    content.writer.add_leases({id: state.leases.get(id).ttl_s for id in sorted(content.leases)})
 
 
 def _pages(keys: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:

@@ -40,6 +40,11 @@ class NodeAgentStub:
                 request_serializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.UsageRequest.SerializeToString,
                 response_deserializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.UsageReply.FromString,
                 _registered_method=True)
+        self.Freeze = channel.stream_stream(
+                '/pybernetes.node.v1.NodeAgent/Freeze',
+                request_serializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.FreezeRequest.SerializeToString,
+                response_deserializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.FreezeReply.FromString,
+                _registered_method=True)
 
 
 class NodeAgentServicer:
@@ -84,6 +89,14 @@ class NodeAgentServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Freeze(self, request_iterator, context):
+        """Pauses the containers of the pods that have a PVC, and responds once. They continue when the
+        client ends its stream, in which it sends nothing. OK means that no PV has changed meanwhile.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodeAgentServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -111,6 +124,11 @@ def add_NodeAgentServicer_to_server(servicer, server):
                     servicer.Usage,
                     request_deserializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.UsageRequest.FromString,
                     response_serializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.UsageReply.SerializeToString,
+            ),
+            'Freeze': grpc.stream_stream_rpc_method_handler(
+                    servicer.Freeze,
+                    request_deserializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.FreezeRequest.FromString,
+                    response_serializer=pybernetes_dot_rpc_dot_node_dot_v1__pb2.FreezeReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -248,6 +266,33 @@ class NodeAgent:
             '/pybernetes.node.v1.NodeAgent/Usage',
             pybernetes_dot_rpc_dot_node_dot_v1__pb2.UsageRequest.SerializeToString,
             pybernetes_dot_rpc_dot_node_dot_v1__pb2.UsageReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Freeze(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/pybernetes.node.v1.NodeAgent/Freeze',
+            pybernetes_dot_rpc_dot_node_dot_v1__pb2.FreezeRequest.SerializeToString,
+            pybernetes_dot_rpc_dot_node_dot_v1__pb2.FreezeReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -51,6 +51,10 @@ class NodeAgentStub:
     """Returns CPU and memory usage of the node and of the requested pods. The first call after an
     idle period takes a second.
     """
+    Freeze: _grpc.StreamStreamMultiCallable[_v1_pb2.FreezeRequest, _v1_pb2.FreezeReply]
+    """Pauses the containers of the pods that have a PVC, and responds once. They continue when the
+    client ends its stream, in which it sends nothing. OK means that no PV has changed meanwhile.
+    """
 
 @_typing.type_check_only
 class NodeAgentAsyncStub(NodeAgentStub):
@@ -72,6 +76,10 @@ class NodeAgentAsyncStub(NodeAgentStub):
     Usage: _aio.UnaryUnaryMultiCallable[_v1_pb2.UsageRequest, _v1_pb2.UsageReply]  # type: ignore[assignment]
     """Returns CPU and memory usage of the node and of the requested pods. The first call after an
     idle period takes a second.
+    """
+    Freeze: _aio.StreamStreamMultiCallable[_v1_pb2.FreezeRequest, _v1_pb2.FreezeReply]  # type: ignore[assignment]
+    """Pauses the containers of the pods that have a PVC, and responds once. They continue when the
+    client ends its stream, in which it sends nothing. OK means that no PV has changed meanwhile.
     """
 
 class NodeAgentServicer(metaclass=_abc_1.ABCMeta):
@@ -121,6 +129,16 @@ class NodeAgentServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_v1_pb2.UsageReply, _abc.Awaitable[_v1_pb2.UsageReply]]:
         """Returns CPU and memory usage of the node and of the requested pods. The first call after an
         idle period takes a second.
+        """
+
+    @_abc_1.abstractmethod
+    def Freeze(
+        self,
+        request_iterator: _MaybeAsyncIterator[_v1_pb2.FreezeRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_v1_pb2.FreezeReply], _abc.AsyncIterator[_v1_pb2.FreezeReply]]:
+        """Pauses the containers of the pods that have a PVC, and responds once. They continue when the
+        client ends its stream, in which it sends nothing. OK means that no PV has changed meanwhile.
         """
 
 def add_NodeAgentServicer_to_server(servicer: NodeAgentServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

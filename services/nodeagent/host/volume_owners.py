@@ -14,19 +14,27 @@ from typing import Final
 from .user_namespace import Ids
 
 ATTRIBUTE: Final = "user.pybernetes.real-ids"
+ONE_OWNER: Final = b"no"
+"""The value that marks a root cluster's PV whose files came from a cluster without real IDs."""
 
 
 def has_real_ids(volume: Path) -> bool | None:
     """Return whether a volume is marked; None if its file system cannot tell. Raises OSError."""
     try:
-        os.getxattr(volume, ATTRIBUTE)
+        return os.getxattr(volume, ATTRIBUTE) != ONE_OWNER
     except PermissionError:  # it belongs to a subordinate ID
         return True
     except OSError as error:
         if error.errno not in (errno.ENODATA, errno.ENOTSUP):
             raise
         return False if error.errno == errno.ENODATA else None
-    return True
+
+
+def has_one_owner(volume: Path) -> bool:
+    """Return whether a root cluster's PV still needs to be converted."""
+    with suppress(OSError):  # usually it has no mark
+        return os.getxattr(volume, ATTRIBUTE) == ONE_OWNER
+    return False
 
 
 def mark_if_empty(volume: Path) -> None:

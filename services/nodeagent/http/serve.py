@@ -60,6 +60,7 @@ async def serve(
         clock=clock,
         meter=statistics.meter,
         extension=pods.extension,
+        freezer=actions.prober.freezer,
     )
     v1_pb2_grpc.add_NodeAgentServicer_to_server(agent, rpc.server)
     rpc.add(v1_pb2.DESCRIPTOR.services_by_name["NodeAgent"].full_name)

@@ -174,7 +174,8 @@ class PodActions:
             type_ = "Normal" if reason in ("Pulling", "Pulled", "Created") else "Warning"
             self.event(pod, container.name, type_, reason, message)
 
-        await self.runtime.start_container(pod.metadata.uid, config, emit)
+        async with self.prober.freezer.changing(pod.metadata.uid):
+            await self.runtime.start_container(pod.metadata.uid, config, emit)
         if "Created" not in emitted:
             emit("Created", "Container created")
         self.event(pod, container.name, "Normal", "Started", "Container started")

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from time import perf_counter
 
@@ -16,6 +17,7 @@ from ..core.pods.environment import ConfigError, probe_command
 from ..core.pods.probes import Kind, Verdict, of
 from ..runtime import connections
 from ..runtime.protocol import ContainerRuntime, StartError
+from ..volumes.freezer import Freezer
 from . import grpc_probe, http_probe
 from .counts import Counts, probe_labels
 
@@ -35,8 +37,11 @@ class UnknownPort(Exception):
 class Prober:
     """Runs probe and hook actions against this node's containers."""
 
-    def __init__(self, runtime: ContainerRuntime, release: Release = DEFAULT) -> None:
+    def __init__(
+        self, runtime: ContainerRuntime, release: Release = DEFAULT, freezer: Freezer | None = None
+    ) -> None:
         self.release = release
+        self.freezer = freezer or Freezer(runtime)
         self._runtime = runtime
         self.socket_for = runtime.socket_for
         self.counts = Counts()
@@ -70,7 +75,8 @@ class Prober:
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
         """Run a command in a container to completion."""
         try:
-            session = await self._runtime.exec(uid, name, command, tty=False, stdin=False)
+            async with self.freezer.changing(uid):
+                session = await self._runtime.exec(uid, name, command, tty=False, stdin=False)
         except StartError as error:
             if error.reason != "ContainerNotRunning":
                 raise
@@ -188,7 +194,8 @@ async def probe_loop(
         while True:
             timeout_s, started_s = float(probe.timeout_seconds or 1), perf_counter()
             with contained("probe", errored, pod=pod.metadata.name):
-                success, output = await prober.perform(uid, container, probe, ip, timeout_s)
+                perform = partial(prober.perform, uid, container, probe, ip, timeout_s)
+                success, output = await prober.freezer.undisturbed(uid, perform)
                 counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
                 verdict = verdict.with_result(probe, success=success)
                 on_result(kind, verdict, None if success else output)

@@ -30,7 +30,8 @@ from ..core.pods.observed import ContainerRun, Phase
 from ..node.meter import MeasuredUsage, Meter
 from ..pods.extension import Extension
 from ..runtime import localhost
-from ..runtime.protocol import ContainerRuntime, LogLine
+from ..runtime.protocol import ContainerRuntime, ExecSession, LogLine
+from ..volumes.freezer import Freezer
 from . import forward
 from .sessions import Sessions
 
@@ -68,7 +69,9 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         clock: Clock | None = None,
         meter: Meter | None = None,
         extension: Extension | None = None,
+        freezer: Freezer | None = None,
     ) -> None:
+        self._freezer = freezer or Freezer(runtime)
         self._extension = extension
         self._runtime = runtime
         self._node_ip = node_ip
@@ -108,7 +111,14 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         pod, name = await self._container(start.container)
         self._require_container(pod)
         uid, command = pod.metadata.uid, list(start.command)
-        session = self._runtime.exec(uid, name, command, tty=start.tty, stdin=start.stdin)
+
+        async def open_session() -> ExecSession:
+            async with self._freezer.changing(uid):
+                return await self._runtime.exec(
+                    uid, name, command, tty=start.tty, stdin=start.stdin
+                )
+
+        session = open_session()
         async with aclosing(self._sessions.serve((uid, name), start, session, requests)) as outputs:
             async for output in outputs:
                 yield output
@@ -154,6 +164,16 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         return pb.UsageReply(
             window_s=measurement.window_s, node=_usage(measurement.node), pods=pods.values()
         )
+
+    async def Freeze(
+        self, requests: AsyncIterator[pb.FreezeRequest], context: Caller
+    ) -> AsyncIterator[pb.FreezeReply]:
+        """Keep the node's PVs unchanged until the client ends its stream."""
+        authorize(context)
+        await self._pods.synced.wait()
+        async with self._freezer.frozen() as containers:
+            yield pb.FreezeReply(containers=containers)
+            await anext(requests, None)
 
     def _is_host_process(self, pod: Pod) -> bool:
         meta = pod.metadata

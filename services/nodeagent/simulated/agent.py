@@ -74,6 +74,13 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         raise _not_supported()
         yield
 
+    async def Freeze(
+        self, requests: AsyncIterator[pb.FreezeRequest], context: Caller
+    ) -> AsyncIterator[pb.FreezeReply]:
+        """Reject the call: simulated pods have no processes."""
+        raise _not_supported()
+        yield
+
     async def Forward(
         self, requests: AsyncIterator[pb.ForwardInput], context: Caller
     ) -> AsyncIterator[pb.ForwardOutput]:

@@ -23,6 +23,7 @@ from ..core.volumes.kinds import Local
 from ..host import folders
 from ..uninterrupted import finish
 from . import directories, paths
+from .freezer import Freezer
 
 WORKERS = 4
 """How many directories are copied or removed at once."""
@@ -41,7 +42,10 @@ class LocalVolumes:
 
     name = "local-volumes"
 
-    def __init__(self, client: ObjectsClient, informers: Informers, config: Config) -> None:
+    def __init__(
+        self, client: ObjectsClient, informers: Informers, config: Config, freezer: Freezer
+    ) -> None:
+        self._freezer = freezer
         self._client = client
         self._node = config.node_name
         self._root = root_of(config.data_dir)
@@ -130,7 +134,8 @@ class LocalVolumes:
         partial = _partial(path)
         is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
         if is_deleted and self._is_managed(volume) and path.exists():
-            path.rename(partial)  # so that no copy starts from a half-removed directory
+            async with self._freezer.changing():
+                path.rename(partial)  # so that no copy starts from a half-removed directory
         if partial.exists():
             await asyncio.to_thread(directories.remove, partial)
             log.info("directory removed", volume=name)

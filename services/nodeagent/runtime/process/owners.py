@@ -3,7 +3,7 @@
 A container with real IDs runs as a subordinate ID, and expects files to have their own owners. Any
 other container runs as the cluster's user under another name, and expects that user to own
 everything. Images and PVs last longer than that choice, which changes with an upgrade from version
-0.2.0, with `--full`, and with the user's subordinate IDs.
+0.2.0, with `--full`, and with the user's subordinate IDs, and when `up --from` gives them to root.
 """
 
 import os
@@ -44,12 +44,16 @@ async def adapt(
 
     The copies stay locked until `locks` is closed. Raises StartError.
     """
-    is_real = spec["real_ids"] and user_namespace.has_subordinate_ids()
+    is_root = spec["mode"] == "root"
+    is_real = is_root or (spec["real_ids"] and user_namespace.has_subordinate_ids())
     layers = [Path(each) for each in spec.get("layers", ())]
-    needs_copy = bool(layers) and has_owners(layers[0].name) != is_real
+    needs_copy = bool(layers) and not is_root and has_owners(layers[0].name) != is_real
     try:
         volumes = {Path(each.provisioned) for each in mounts if each.provisioned}
-        volumes = {each for each in volumes if volume_owners.has_real_ids(each) is (not is_real)}
+        if is_root:
+            volumes = set(filter(volume_owners.has_one_owner, volumes))
+        else:
+            volumes = {it for it in volumes if volume_owners.has_real_ids(it) is (not is_real)}
         if not (needs_copy or volumes) or not (user := await in_thread(_user, spec, layers)).uid:
             return  # root may use the files of every user
         old, new = (ROOT, user) if is_real else (user, ROOT)

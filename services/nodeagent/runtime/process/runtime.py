@@ -230,8 +230,9 @@ class ProcessRuntime(ContainerRuntime):
             spec = spec_of(
                 self._config, self._settings, sandbox, config, image, target_pid, restriction
             )
-            if spec["mode"] == "user":
+            if spec["mode"] != "plain":
                 await owners.adapt(spec, config.mounts, self._images.store, locks)
+            if spec["mode"] == "user":
                 for reason, text in rootless.limitations(sandbox, config):
                     emit(reason, text)
             try:

@@ -21,7 +21,8 @@ def valid_archive():
     writer = archive.Writer(file, MANIFEST, b"{}")
     writer.add_page(KEYS[:2])
     writer.add_page(KEYS[2:])
-    writer.finish({5: 60})
+    writer.add_leases({5: 60})
+    writer.finish()
     return file.getvalue()
 
 
@@ -111,8 +112,8 @@ REFUSED = {
     "not a backup archive": b"apiVersion: v1\n" * 100,
     "starts with 'etc/passwd'": pack({"etc/passwd": b""}),
     "pybernetes-store snapshot restore": b"pybernetes-store snapshot 3\n",
-    "format 2, from pybernetes '9'": pack(
-        {**files(), "manifest.json": manifest(format=2, version="9")}
+    "format 3, from pybernetes '9'": pack(
+        {**files(), "manifest.json": manifest(format=3, version="9")}
     ),
     "revision": pack({**files(), "manifest.json": manifest(revision=2**63)}),
     "control characters": pack({**files(), "manifest.json": manifest(machine="\x1b[2J")}),

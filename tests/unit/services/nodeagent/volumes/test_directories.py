@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.host import mounting
+from pybernetes.services.nodeagent.host import mounting, trees
 from pybernetes.services.nodeagent.volumes import directories
 
 MIB = 1 << 20
@@ -73,7 +73,7 @@ def test_copy_discards_what_an_interrupted_one_left(source: Path, tmp_path: Path
 
 
 def test_failed_copy_leaves_nothing(source: Path, tmp_path: Path) -> None:
-    source.joinpath(*"d" * (directories.DEPTH_MAX + 1)).mkdir(parents=True)
+    source.joinpath(*"d" * (trees.DEPTH_MAX + 1)).mkdir(parents=True)
     with pytest.raises(OSError, match="nested more than 256 deep"):
         copied(source)
     assert [*tmp_path.iterdir()] == [source]

@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.testbed.snapshot import relocation
+from pybernetes.operations.backup.relocation import relocation
 
 OLD = ClusterSpec(Path("/d/c-1"), pod_cidr="127.241.0.0/16", service_cidr="127.99.0.0/16")
 NEW = ClusterSpec(Path("/d/c-2"), pod_cidr="127.240.0.0/16", service_cidr="127.100.0.0/16")

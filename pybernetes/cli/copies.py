@@ -1,0 +1,108 @@
+"""`pybernetes up --from`: starts a copy of a saved cluster, and waits for its pods."""
+
+import argparse
+import pickle
+import socket
+import time
+from collections.abc import Collection, Mapping
+from contextlib import AsyncExitStack, aclosing, suppress
+from pathlib import Path
+from typing import Any
+
+from pybernetes.cluster import forks, networks
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.operations.backup import locations
+from pybernetes.operations.up import bring_up
+
+SETTLE_S = 5.0
+"""How long a copy may take to route to its Ready pods. Its other work may never end."""
+
+
+def start_copy(
+    directory: Path, name: str, overrides: Mapping[str, Any], arguments: argparse.Namespace
+) -> ClusterSpec:
+    """Return the copy once the pods that were Ready are so again. Raises ClusterError, OSError."""
+    pods, reserved = _create(directory, name, overrides, locations.parse(arguments.archive))
+    until_s = time.monotonic() + arguments.timeout
+    spec = bring_up(
+        directory, name, overrides, arguments.timeout, arguments.owner, reserved=reserved
+    )
+    _wait_for_pods(spec, pods, until_s)
+    return spec
+
+
+def _create(
+    directory: Path, name: str, overrides: Mapping[str, Any], location: str
+) -> tuple[list[tuple[str, str]], list[socket.socket]]:
+    """Like `copying.create`, in a fork, so that no service inherits the archive in memory."""
+    ours, theirs = socket.socketpair()
+
+    def run() -> int:
+        from pybernetes.operations.backup import copying
+
+        ours.close()
+        try:
+            result: object
+            result, reservations = copying.create(directory, name, overrides, location)
+        except (ClusterError, OSError, KeyboardInterrupt) as error:
+            result, reservations = error, []
+        with suppress(BrokenPipeError):  # the parent was killed
+            socket.send_fds(theirs, [b"\0"], [each.fileno() for each in reservations])
+            theirs.sendall(pickle.dumps(result))
+        return 0
+
+    with theirs:
+        pid = forks.fork(run)
+    try:
+        with ours, ours.makefile("rb") as rest:
+            descriptors = socket.recv_fds(ours, 1, len(networks.FLAGS), socket.MSG_CMSG_CLOEXEC)[1]
+            response = rest.read()
+    finally:
+        code = forks.wait(pid)  # after Ctrl-C it removes the data directory
+    if code:
+        raise ClusterError(f"--from: unpacking the archive ended with {code}")
+    if isinstance(result := pickle.loads(response), BaseException):
+        raise result
+    return result, [socket.socket(fileno=each) for each in descriptors]
+
+
+def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s: float) -> None:
+    """Wait until these pods are Ready, finished or deleted. Raises ClusterError."""
+    import asyncio  # only now, after the supervisor's fork
+
+    waiting = set(pods)
+    try:
+        if waiting:
+            asyncio.run(_wait(spec, waiting, until_s - time.monotonic()))
+    except TimeoutError:
+        names = ", ".join(sorted(map("/".join, waiting))[:10])
+        raise ClusterError(
+            f"the copy runs, but these pods are not Ready again: {names}; see `pybernetes why`"
+        ) from None
+
+
+async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: float) -> None:
+    import asyncio
+
+    from pybernetes.api.core_v1 import Pod
+    from pybernetes.client.connect import connect
+    from pybernetes.client.kinds import key_of
+    from pybernetes.client.settle import NotSettledError
+    from pybernetes.testbed.settling import components_of
+
+    def is_starting(pod: Pod) -> bool:
+        is_ready = any(it.type == "Ready" and it.status == "True" for it in pod.status.conditions)
+        return not is_ready and pod.status.phase not in ("Succeeded", "Failed")
+
+    async with connect(spec.kubeconfig) as client, AsyncExitStack() as stack:
+        async with asyncio.timeout(timeout_s):
+            while waiting:
+                listed = await client.list(Pod)
+                waiting &= {key_of(each) for each in listed.items if is_starting(each)}
+                watch = client.watch(Pod, resource_version=listed.resource_version, bookmarks=False)
+                async with aclosing(watch) as events:
+                    while waiting and (event := await anext(events, None)):
+                        if event.type == "DELETED" or not is_starting(event.object):
+                            waiting.discard(key_of(event.object))
+        with suppress(NotSettledError):
+            await (await components_of(spec, stack)).settle(SETTLE_S, ignore_blocked=True)

@@ -1,0 +1,149 @@
+"""`pybernetes up --from`: creates a new cluster from an archive, beside any others."""
+
+import socket
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+from typing import IO, Any
+
+from pybernetes.cluster import data_dirs, networks, ports, preflight
+from pybernetes.cluster.spec import (
+    ISOLATED,
+    LOOPBACK,
+    ClusterError,
+    ClusterSpec,
+    load,
+    reconcile,
+    save,
+)
+from pybernetes.cluster.validation import validate
+from pybernetes.linux.files import sync_directory
+
+from ..up import purge
+from . import (
+    archive,
+    control_plane,
+    engine_images,
+    outside,
+    parts,
+    progress,
+    relocation,
+    replacing,
+    restoring,
+    takeover,
+)
+
+FIXED = ("stores", *networks.FLAGS)
+"""The fields that only a new cluster can choose."""
+NOT_SAVED = "Not in the archive, and shared with every other cluster here that uses them:"
+FIXED_PORTS = (
+    "Only one cluster on this machine can have each of these ports on 127.0.0.1; the others get the"
+    " event FailedListen, or have it only at their nodes' addresses:"
+)
+
+
+def create(
+    directory: Path, name: str, overrides: Mapping[str, Any], location: str
+) -> tuple[list[relocation.Name], list[socket.socket]]:
+    """Write the data directory of a copy, or else leave none. Raises ClusterError, OSError.
+
+    `overrides` are the ClusterSpec fields that flags set. Returns the pods that were Ready, and the
+    sockets that reserve the copy's networks.
+    """
+    _require_unused(directory)
+    with restoring.opened(location) as file, ExitStack() as on_failure:
+        backup = archive.read(file, location)
+        original, shared, _ = control_plane.decode(backup.control_plane, directory)
+        spec = _settings(original, name, overrides, backup)
+        spec, reservations = _with_addresses(spec, overrides)
+        shared = restoring.for_machine(shared, spec, original)
+        keys = takeover.restored_keys(backup.keys, spec, is_copy=False)
+        pod_cidr = networks.private_pod_cidr(spec) if spec.has_rootless_network else spec.pod_cidr
+        relocation.relocate(keys, original, spec, pod_cidr)
+        ready = relocation.power_off(keys, spec)
+        directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+        with replacing.exclusive(directory):
+            _require_unused(directory)
+            on_failure.callback(purge, directory)
+            if load(directory) is not None:  # what an interrupted attempt has left
+                purge(directory, keeps_directory=True)
+            preflight.check(replace(spec, simulated_config=""))
+            progress.write(
+                directory, progress.Progress("", location, is_replacing=True, is_new=True)
+            )
+            sync_directory(directory)
+            save(spec)
+            notes = unpack(spec, file, backup.parts)
+            restoring.install(spec, shared, replace(backup, keys=keys))
+            on_failure.pop_all()
+    if not backup.parts:
+        notes.append("This is a backup, which has neither images nor the data of volumes.")
+    for note in (
+        *notes,
+        *outside.listing(NOT_SAVED, outside.volumes(keys, spec)),
+        *outside.listing(FIXED_PORTS, outside.host_ports(keys, spec)),
+    ):
+        print(f"Warning: {note}")
+    return ready, reservations
+
+
+def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str]:
+    """Fill a new data directory with volumes and images; return warnings. Raises ClusterError."""
+    for number in spec.added_nodes:
+        spec.added_nodes_dir.mkdir(exist_ok=True)
+        (spec.added_nodes_dir / f"node-{number}").touch()
+    programs = ["volumes"] * bool(places) + ["images"] * ("images" in places)
+    notes = parts.unpack(programs, spec.data_dir, file, places)
+    if engine_images.PART in places:
+        engine_images.load(spec, parts.Source(file.fileno(), places))
+    return notes
+
+
+def _require_unused(directory: Path) -> None:
+    is_interrupted = (run := progress.read(directory)) is not None and run.is_new
+    if not is_interrupted and load(directory) is not None:
+        raise ClusterError(
+            f"--from: there is a cluster in {directory} already; choose another --name, or delete"
+            " it with `pybernetes down --purge`"
+        )
+
+
+def _settings(
+    original: ClusterSpec, name: str, overrides: Mapping[str, Any], backup: archive.Backup
+) -> ClusterSpec:
+    """Return the archive's settings without those of its machine, changed by flags."""
+    if original.machine:
+        raise ClusterError(
+            "--from: this is the backup of a multi-machine cluster; use `pybernetes restore --copy`"
+        )
+    spec = replace(original, name=name, context=data_dirs.context_of(original.data_dir))
+    spec = replace(spec, api_address=LOOPBACK, api_port=ports.free_port(), load_balancer_cidr="")
+    spec = replace(spec, backup_to="", docker_login="", etcd_servers="", stores=spec.stores or 1)
+    spec = replace(spec, privileged=preflight.is_privileged() and spec.runtime != "fake")
+    if engine_images.PART in backup.parts:  # engines always use images
+        spec = replace(spec, images="always")
+    if original.privileged and not spec.privileged:
+        spec = replace(spec, rootless_network=ISOLATED, runtime="process", no_masquerade="")
+    spec = replace(spec, **{field: overrides[field] for field in overrides.keys() & FIXED})
+    spec = reconcile(spec, replace(spec, **overrides), frozenset(overrides))
+    if "images" in backup.parts and (spec.runtime != "process" or spec.images == "never"):
+        raise ClusterError("--from: the archive's images need the process runtime, with images")
+    if lost := set(original.node_numbers) - set(spec.node_numbers):
+        raise ClusterError(
+            f"--from: the copy needs the node {original.node_name(min(lost))}; remove it afterwards"
+        )
+    return spec
+
+
+def _with_addresses(
+    spec: ClusterSpec, overrides: Mapping[str, Any]
+) -> tuple[ClusterSpec, list[socket.socket]]:
+    """Choose ports, and the archive's networks if they are free."""
+    fixed = overrides.keys() & networks.FLAGS.keys()
+    validate(spec)
+    preflight.check_flags(spec, overrides)
+    ranks = {**data_dirs.networks_last_used(), spec.pod_cidr: -1.0}
+    spec, reservations = networks.choose(spec, fixed, data_dirs.cidrs_taken(), ranks)
+    spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
+    return replace(spec, ports=ports.choose(spec)), reservations

@@ -1,0 +1,168 @@
+"""The parts of a saved cluster: byte streams with its volumes and images, in Zstandard frames.
+
+Programs of their own pack and unpack them, because a rootless user can read and own the files of
+all container users only in a user namespace. `pack DATA_DIR` prints frames, each after a line with
+its part and size. `unpack DATA_DIR DESCRIPTOR` reads the frames' places in the open archive from
+standard input, and prints warnings. Both exit with the cause of a failure.
+"""
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import IO, Final, TypeVar
+
+import msgspec
+
+from pybernetes import own_process
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.services.nodeagent.runtime.process.shim import system, users
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+FRAME_BYTES: Final = 4 << 20
+"""A frame ends once it has this much uncompressed data."""
+FRAME_BYTES_MAX: Final = 64 << 20
+LEVEL: Final = 1
+"""Containers are paused while their volumes are compressed."""
+
+T = TypeVar("T")
+Places = Mapping[str, Sequence[tuple[int, int]]]
+"""The offset and size of each frame in an archive, by part."""
+Frames = Generator[tuple[str, bytes], None, None]
+"""Frames, each with its part."""
+
+
+def batches(pieces: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Group a stream's pieces by frame."""
+    batch: list[bytes] = []
+    size = 0
+    for each in pieces:
+        batch.append(each)
+        if (size := size + len(each)) >= FRAME_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
+
+
+def compress(content: bytes) -> bytes:
+    """Return a frame."""
+    return zstd.compress(content, LEVEL)
+
+
+def emit(part: str, content: bytes) -> None:
+    """In `pack`, add a frame to a part."""
+    frame = compress(content)
+    sys.stdout.buffer.write(f"{part} {len(frame)}\n".encode())
+    sys.stdout.buffer.write(frame)
+
+
+class Source:
+    """In `unpack`, the parts of a verified archive."""
+
+    def __init__(self, descriptor: int, places: Places) -> None:
+        self._descriptor = descriptor
+        self.places = places
+
+    def frames(self, part: str) -> Iterator[bytes]:
+        """Yield a part's compressed frames. Raises ValueError if it is missing."""
+        if part not in self.places:
+            raise ValueError(f"it lacks the part {part!r}")
+        return (os.pread(self._descriptor, size, offset) for offset, size in self.places[part])
+
+    def contents(self, part: str) -> Iterator[bytes]:
+        """Yield the content of each frame. Raises ValueError."""
+        for frame in self.frames(part):
+            content = (reader := zstd.ZstdDecompressor()).decompress(frame, FRAME_BYTES_MAX)
+            if not reader.eof:
+                raise ValueError(f"a frame of the part {part!r} is incomplete or too large")
+            yield content
+
+    def values(self, part: str, kind: type[T]) -> Iterator[T]:
+        """Yield the values of a part whose frames are MessagePack lists. Raises ValueError."""
+        decoder = msgspec.msgpack.Decoder(list[kind])  # type: ignore[valid-type]
+        for content in self.contents(part):
+            yield from decoder.decode(content)
+
+
+def emit_values(part: str, values: Iterable[object]) -> None:
+    """In `pack`, write a part for `Source.values`."""
+    for batch in batches(map(msgspec.msgpack.encode, values)):
+        emit(part, msgspec.msgpack.encode([*map(msgspec.Raw, batch)]))
+
+
+def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
+    """Run the command of a program."""
+    command, data_dir, *descriptor = sys.argv[1:]
+    try:
+        if os.geteuid() != 0:
+            with suppress(system.StartError):  # without user namespaces, this user owns every file
+                users.enter_own()
+        if command == "pack":
+            pack(Path(data_dir))
+            sys.stdout.flush()
+        else:
+            places = msgspec.json.decode(sys.stdin.buffer.read())
+            with decoding():
+                unpack(Path(data_dir), Source(int(descriptor[0]), places))
+    except (OSError, ClusterError) as error:
+        sys.exit(getattr(error, "strerror", None) or str(error))
+
+
+@contextmanager
+def decoding() -> Iterator[None]:
+    """Convert the errors of invalid parts to ClusterError."""
+    try:
+        yield
+    except (ValueError, OverflowError, msgspec.DecodeError, zstd.ZstdError) as error:
+        raise ClusterError(f"the archive is damaged: {error}") from None
+
+
+def packed(program: str, data_dir: Path) -> Frames:
+    """Yield the frames that a program packs. Raises ClusterError."""
+    with _running(program, f"cannot save the {program}", "pack", data_dir) as child:
+        assert child.stdout is not None
+        while header := child.stdout.readline().split():
+            yield header[0].decode(), child.stdout.read(int(header[1]))
+
+
+def unpack(programs: Iterable[str], data_dir: Path, file: IO[bytes], places: Places) -> list[str]:
+    """Run programs at the same time; return their warnings. Raises ClusterError."""
+    with ExitStack() as stack:
+        outputs = []
+        for program in programs:
+            subject = f"cannot unpack the {program}"
+            child = stack.enter_context(
+                _running(program, subject, "unpack", data_dir, file.fileno())
+            )
+            assert child.stdin is not None
+            assert child.stdout is not None
+            with suppress(BrokenPipeError), child.stdin:  # it has failed, and reports why
+                child.stdin.write(msgspec.json.encode(places))
+            outputs.append(child.stdout)
+        return [line for each in outputs for line in each.read().decode().splitlines()]
+
+
+@contextmanager
+def _running(
+    program: str, subject: str, command: str, data_dir: Path, *descriptors: int
+) -> Iterator[subprocess.Popen[bytes]]:
+    argv = (*own_process.command(f"{__package__}.{program}"), command, data_dir, *descriptors)
+    pipe = subprocess.PIPE
+    with subprocess.Popen(
+        [*map(str, argv)], stdin=pipe, stdout=pipe, stderr=pipe, pass_fds=descriptors
+    ) as child:
+        assert child.stderr is not None
+        try:
+            yield child
+            cause = child.stderr.read().decode(errors="replace").strip()
+            if status := child.wait():
+                raise ClusterError(f"{subject}: {cause or f'exit status {status}'}")
+        finally:
+            child.kill()

@@ -1,0 +1,98 @@
+"""The program that packs and unpacks a cluster's local PVs; see `parts`.
+
+The part `volumes-N` has the trees of node N, and `volume-bytes` the size of all their data.
+"""
+
+import errno
+import os
+import re
+import shutil
+import stat
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from pybernetes.services.nodeagent.host import folders, privileges, trees, volume_owners
+from pybernetes.services.nodeagent.runtime.process.shim import users
+
+from . import parts
+
+SIZE: Final = "volume-bytes"
+REAL_IDS: Final = (volume_owners.ATTRIBUTE.encode(), b"")
+IS_HOST_ROOT: Final = privileges.is_host_root()
+"""Known before this program enters a user namespace."""
+FREE_BYTES_MIN: Final = 64 << 20
+"""What unpacking must leave for the store."""
+NAMED_MAX: Final = 3
+
+
+def pack(data_dir: Path) -> None:
+    """Pack all PVs, except those that are being copied or removed."""
+    size_bytes = 0
+
+    def marked(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
+        nonlocal size_bytes
+        for each in records:
+            if isinstance(each, trees.Data):
+                size_bytes += len(each.content)
+            elif each.depth == 0 and not stat.S_ISDIR(each.mode):
+                raise OSError(f"the PV {os.fsdecode(each.name)} is not a directory")
+            elif each.depth == 0 and IS_HOST_ROOT and REAL_IDS[0] not in dict(each.xattrs):
+                each.xattrs.append(REAL_IDS)
+            yield each
+
+    for root in sorted(data_dir.glob("nodes/node-*/local-volumes")):
+        names = [name for name in os.listdir(root) if not name.startswith(".")]
+        part = f"volumes-{root.parent.name.removeprefix('node-')}"
+        parts.emit_values(part, marked(trees.read(root, names)))
+    parts.emit_values(SIZE, [size_bytes])
+
+
+def unpack(data_dir: Path, source: parts.Source) -> None:
+    """Create the PVs in a new data directory, and flush them to disk."""
+    needed = sum(source.values(SIZE, int))
+    if needed and needed + FREE_BYTES_MIN > (free := shutil.disk_usage(data_dir).free):
+        text = f"they need {needed / 1e6:.0f} MB, and {data_dir} has {free / 1e6:.0f} MB"
+        raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: {text}")
+    refused: list[str] = []
+
+    def note(path: str, error: OSError) -> None:
+        if len(refused) < NAMED_MAX:
+            refused.append(f"{path!r} ({error.strerror})")
+
+    record: Any = trees.Record
+    for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
+        root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
+        root.mkdir(parents=True, mode=0o700)
+        trees.write(root, _for_this_user(source.values(part, record)), note)
+        folders.sync(root)
+    if refused:
+        print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
+
+
+def _for_this_user(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
+    """Give files the nearest IDs that this process has, and mark the PVs accordingly."""
+    last_uid, last_gid = users.last_id("uid_map"), users.last_id("gid_map")
+    may_chown = os.geteuid() == 0 and privileges.can_switch_users()
+    for each in records:
+        if isinstance(each, trees.Entry):
+            each.uid = min(each.uid, last_uid) if may_chown else os.geteuid()
+            each.gid = min(each.gid, last_gid) if may_chown else os.getegid()
+            if each.depth == 0:
+                _mark(each, has_ids=may_chown and last_uid > 0)
+        yield each
+
+
+def _mark(volume: trees.Entry, *, has_ids: bool) -> None:
+    if not stat.S_ISDIR(volume.mode):
+        raise ValueError(f"the PV {os.fsdecode(volume.name)!r} is not a directory")
+    had_ids = REAL_IDS in volume.xattrs
+    volume.xattrs = [each for each in volume.xattrs if each[0] != REAL_IDS[0]]
+    if IS_HOST_ROOT and not had_ids:
+        volume.xattrs.append((REAL_IDS[0], volume_owners.ONE_OWNER))
+    elif had_ids and has_ids and not IS_HOST_ROOT:
+        volume.xattrs.append(REAL_IDS)
+
+
+if __name__ == "__main__":
+    parts.main(pack, unpack)

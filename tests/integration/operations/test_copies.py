@@ -1,0 +1,265 @@
+"""`pybernetes save` and `up --from`, on every runtime and between root and other users."""
+
+import json
+import os
+import shutil
+import signal
+import stat
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from pybernetes.cluster.ports import free_port
+from pybernetes.linux.pids import thread_states
+from tests.support import local_containerd
+from tests.support.image_layers import Entry, archive, busybox, folder, layer, link
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.requirements import require_runtime
+from tests.support.rootless_user import NOBODY, rootless_user
+from tests.support.small_disk import small_disk
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.needs("kubectl", "busybox", "root"), pytest.mark.timeout(300)]
+
+IMAGE = "localhost:1/writer:dev"
+LAYERS = (
+    layer(folder("old"), Entry("old/file"), Entry("removed"), Entry("private", b"own", mode=0o600)),
+    layer(
+        *(Entry("old/.wh..wh..opq"), Entry("old/new"), Entry(".wh.removed")),
+        *(link("bin/" + name, "busybox") for name in ("wc", "dd", "ln", "chmod", "mkdir", "seq")),
+    ),
+)
+WRITER = """
+cd /data
+if [ -e first ]; then echo $(wc -l <first) $(wc -l <last) >at-start; exec sleep 900; fi
+mkdir files; echo text >files/file; chmod 640 files/file; chmod 2750 files
+ln files/file files/hard; ln -s /no/where files/link
+dd if=/dev/urandom of=files/sparse bs=4096 count=1 seek=262144
+dd if=/dev/urandom of=large bs=1048576 count=$MIB
+while :; do echo >>first; echo >>last; sleep 0.002; done
+"""
+"""`first` has at most one line more than `last`, and `large` is read between them."""
+LISTING = "cd /data/files; stat -c '%N %a %u %h %s' . *; cat file; ls /old /removed; true"
+
+
+def manifest(mib):
+    probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
+    container = {
+        "name": "writer",
+        "image": IMAGE,
+        "command": ["sh", "-c", WRITER],
+        "env": [{"name": "MIB", "value": str(mib)}],
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+        "livenessProbe": probe | {"timeoutSeconds": 5},
+    }
+    pod = {
+        "containers": [container],
+        "securityContext": {"runAsUser": 1000, "runAsGroup": 1000},
+        "terminationGracePeriodSeconds": 0,
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+    }
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    service = {"type": "NodePort", "ports": [{"port": 8080, "nodePort": 31999}]}
+    host = {
+        "accessModes": ["ReadOnlyMany"],
+        "capacity": {"storage": 1},
+        "hostPath": {"path": "/srv"},
+    }
+    objects = {"Pod": pod, "PersistentVolumeClaim": claim, "Service": service}
+    items = [
+        {"apiVersion": "v1", "kind": kind, "metadata": {"name": "data"}, "spec": spec}
+        for kind, spec in (objects | {"PersistentVolume": host}).items()
+    ]
+    return json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+
+
+class Cluster:
+    """A cluster in a directory of its user, who runs commands with `prefix`."""
+
+    def __init__(self, stack, directory, prefix=()):
+        self.local, self.prefix = LocalCluster(directory), prefix
+        stack.callback(self.run, "down", "--purge")
+
+    def command(self, *arguments):
+        return (*self.prefix, PYBERNETES, *arguments, f"--data-dir={self.local.data_dir}")
+
+    def run(self, *arguments):
+        return run(*self.command(*arguments))
+
+    def up(self, *flags):
+        return self.run("up", *flags, f"--owner={os.getpid()}")
+
+    def prepare(self, *flags, mib=40):
+        self.up(f"--api-port={free_port()}", *flags)
+        file = self.local.data_dir / "image.tar"
+        file.write_bytes(archive(IMAGE, busybox(), *LAYERS, Env=["PATH=/bin"]))
+        self.run("load", file)
+        self.local.kubectl("create", "-f-", stdin=manifest(mib))
+        until(self.lines, ignoring=(AssertionError,))
+        return self
+
+    def shell(self, script):
+        return self.local.kubectl("exec", "data", "--", "sh", "-c", script)
+
+    def lines(self):
+        return int(self.shell("wc -l </data/last"))
+
+    def restarts(self):
+        status = self.local.kubectl_json("get", "pod", "data")["status"]
+        return status["containerStatuses"][0]["restartCount"]
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as stack:
+        yield stack
+
+
+def cluster_of(kind, stack, directory):
+    """Return a cluster that does not exist yet, the flags of its kind, and a directory for it."""
+    if kind.startswith("rootless"):
+        user = stack.enter_context(rootless_user())
+        if kind == "rootless-one-id":
+            user.set_subordinate_ids(0)
+        return Cluster(stack, user.home / "cluster", user.prefix), ["--full"], user.home
+    require_runtime(kind)
+    directory.mkdir()
+    flags = [f"--runtime={kind}", "--images=always"]
+    if kind == "cri":
+        socket = stack.enter_context(local_containerd.local_containerd(directory / "cri"))
+        flags.append(f"--cri-socket={socket}")
+    if kind == "docker":
+        stack.callback(subprocess.run, ["docker", "rmi", IMAGE], capture_output=True, check=False)
+    return Cluster(stack, directory / "cluster"), flags, directory
+
+
+@pytest.mark.parametrize(
+    ("source", "target"),
+    [
+        ("process", "rootless"),
+        *(
+            pytest.param(*each, marks=pytest.mark.long)
+            for each in (
+                ("rootless", "rootless-one-id"),
+                ("rootless-one-id", "process"),
+                ("docker", "rootless"),
+                ("cri", "cri"),
+            )
+        ),
+    ],
+)
+def test_a_copy_has_the_files_of_one_instant(source, target, stack, tmp_path):
+    original, flags, home = cluster_of(source, stack, tmp_path / "source")
+    acknowledged = original.prepare(*flags).lines()
+    said = original.run("save", file := home / "saved.tar")
+    assert "its mode is 0600" in said
+    assert "hostPath '/srv' (PV data)" in said
+    assert stat.S_IMODE(file.stat().st_mode) == 0o600
+    assert file.stat().st_size < 60 << 20
+
+    copy, flags, home = cluster_of(target, stack, tmp_path / "target")
+    file = Path(shutil.move(file, home / "copied.tar"))
+    os.chown(file, NOBODY, NOBODY)
+    said = copy.up(f"--from={file}", *(flags if target == "cri" else ()))
+    assert "31999 (NodePort of Service default/data)" in said
+    first, last = map(int, until(lambda: copy.shell("cat /data/at-start; true")).split())
+    assert acknowledged <= last <= first <= last + 1
+    assert copy.shell(LISTING) == original.shell(LISTING)
+    assert int(copy.shell("stat -c %b /data/files/sparse")) < 100
+
+    copy.shell("echo changed >/data/files/hard")
+    assert copy.shell("cat /data/files/file") == "changed\n"
+    assert original.shell("cat /data/files/file") == "text\n"
+    until(lambda: original.lines() > first)
+    assert original.restarts() == 0
+    addresses = {
+        each.local.kubectl("get", "service", "data", "-o=jsonpath={.spec.clusterIP}"): each
+        for each in (original, copy)
+    }
+    assert [each.local.spec.service_cidr[:6] for each in addresses.values()] == [
+        address[:6] for address in addresses
+    ]
+    assert len(addresses) == 2
+
+
+def writer_pid(cluster):
+    (state,) = cluster.local.data_dir.glob("nodes/*/pods/*/containers/writer/0/state.json")
+    return json.loads(state.read_text())["pid"]
+
+
+@pytest.mark.long
+def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
+    require_runtime("process")
+    cluster = Cluster(stack, tmp_path / "cluster")
+    pid = writer_pid(cluster.prepare("--runtime=process", "--images=always", mib=400))
+    (directory := tmp_path / "archives").mkdir()
+    cluster.run("save", file := directory / "saved.tar")
+    before = file.stat()
+
+    def paused_save():
+        save = subprocess.Popen(cluster.command("save", file), stderr=subprocess.PIPE, text=True)
+        stack.enter_context(save)
+        stack.callback(save.kill)
+        while thread_states(pid) != {"T"}:
+            assert save.poll() is None
+        save.send_signal(signal.SIGSTOP)
+        return save
+
+    def assert_unharmed():
+        until(lambda: thread_states(pid) != {"T"})
+        assert os.path.samestat(file.stat(), before)
+        assert file.stat().st_mtime_ns == before.st_mtime_ns
+
+    paused_save().kill()
+    assert_unharmed()
+
+    save = paused_save()
+    cluster.local.kill("node-1")
+    assert_unharmed()
+    save.send_signal(signal.SIGCONT)
+    assert "cannot keep the volumes of node-1 unchanged" in save.communicate()[1]
+    assert_unharmed()
+    assert os.listdir(directory) == ["saved.tar"]
+    assert cluster.restarts() == 0
+
+    with small_disk(tmp_path / "small", 100) as disk:
+        for command, cause in (
+            (cluster.command("save", disk / "saved.tar"), "No space left on device"),
+            ((PYBERNETES, "up", f"--from={file}", f"--data-dir={disk}/copy"), r"need 4\d\d MB"),
+        ):
+            with pytest.raises(AssertionError, match=cause):
+                run(*command)
+            assert os.listdir(disk) == []
+    assert_unharmed()
+
+
+def test_a_stopped_cluster_is_saved_and_bad_archives_leave_nothing(stack, tmp_path):
+    original, copy = (Cluster(stack, tmp_path / name) for name in ("original", "copy"))
+    original.up("--runtime=fake", "--nodes=2", f"--api-port={free_port()}")
+    original.local.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
+    original.run("down")
+    original.run("save", good := tmp_path / "saved.tar")
+    content, file = good.read_bytes(), tmp_path / "bad.tar"
+    for cause, bad, *flags in (
+        ("truncated", content[:-2000]),
+        ("damaged", content.replace(b"kube-system", b"kube-sistem")),
+        ("not a backup archive", layer(Entry("../../file"))),
+        ("format 3.*upgrade", content.replace(b'{"format":2', b'{"format":3')),
+        ("needs the node node-2", content, "--nodes=1"),
+        ("cannot be downgraded", content, "--kubernetes-version=1.31"),
+    ):
+        file.write_bytes(bad)
+        with pytest.raises(AssertionError, match=cause):
+            copy.up(f"--from={file}", *flags)
+        assert not copy.local.data_dir.exists()
+    with pytest.raises(AssertionError, match="would leave out this archive's volumes"):
+        copy.run("restore", good)
+    with pytest.raises(AssertionError, match=r"there is a cluster in .* already"):
+        original.up(f"--from={good}")
+
+    copy.up(f"--from={good}")
+    copy.run("down")
+    copy.up()
+    assert copy.local.kubectl("get", "secret", "kept", "-o=jsonpath={.data.key}") == "dmFsdWU="
