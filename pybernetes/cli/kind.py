@@ -168,11 +168,12 @@ def _name(arguments: Arguments, configured: str = "") -> str:
 
 
 def _clusters() -> dict[str, data_dirs.Found]:
-    """Return the kind clusters by name, those with a damaged cluster.json included."""
+    """Return the kind clusters by name, with damaged ones and the Actions' copies."""
     return {
         each.name.removeprefix(PREFIX): each
         for each in data_dirs.find()
-        if each.name.startswith(PREFIX) and (each.spec is None or each.spec.kind_nodes)
+        if each.name.startswith(PREFIX)
+        and (each.spec is None or each.spec.kind_nodes or each.spec.context == each.name)
     }
 
 

@@ -242,9 +242,9 @@ def _snapshot(
         if (path := request.config.rootpath / snapshot).is_file():
             return path
         raise pytest.UsageError(f"{invalid}: there is no such fixture, or file {path}") from None
-    if not isinstance(value, Snapshot | Path):
+    if not (isinstance(value, Snapshot) or (isinstance(value, Path) and value.is_file())):
         raise pytest.UsageError(
-            f"{invalid}: the fixture must return pyb.snapshot() or a Path,"
+            f"{invalid}: the fixture must return pyb.snapshot() or the path of a file,"
             f" not {type(value).__name__}"
         )
     return value

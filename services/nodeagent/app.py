@@ -48,6 +48,7 @@ from .pods.prober import InstantProber, NoProber, Prober
 from .pods.references import ReferenceReader
 from .pods.reporter import MirrorReporter
 from .pods.static import follow_static
+from .runtime.protocol import ContainerRuntime
 from .volumes.csi import registry as csi
 from .volumes.freezer import Freezer
 from .volumes.local import LocalVolumes
@@ -73,9 +74,8 @@ async def start(
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     recorder = EventRecorder(client, component="kubelet", clock=clock, ids=ids, host=name)
-    informers = Informers(client, tasks, managed_fields=False)
+    informers, freezer = Informers(client, tasks, managed_fields=False), _thawed(runtime, config)
     pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
-    (freezer := Freezer(runtime, config.data_dir)).thaw()
     services, local = informers.of(Service), LocalVolumes(client, informers, config, freezer)
     addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
     tokens, allocatable = Tokens(client, real), allocatable_of(config, settings)
@@ -103,7 +103,6 @@ async def start(
     statistics = Statistics(config, runtime, groups, manager.pods, clock, manager.observed)
     images = ImageGarbageCollector(config, settings, runtime, clock)
     evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
-    freezer.pods = manager.pods
     manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
     stop_serving = await serve(
         settings, actions, manager, statistics, evictions, credentials, server, client, real, tasks
@@ -122,7 +121,7 @@ async def start(
         host_ports.fixed = extension.host_ports
         tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    _connect(heartbeat, manager, devices, gate, tokens, annotations)
+    _connect(heartbeat, manager, devices, gate, tokens, annotations, freezer)
     tasks.create_task(evictions.run(), name="evictions")
     _keep(tasks, "cgroups", partial(groups.run, manager.pods))
     tasks.create_task(heartbeat.run(), name="heartbeat")
@@ -137,6 +136,11 @@ def _located(config: Config) -> Config:
         return config
     pods = holder.pods
     return replace(config, cluster_cidr=str(pods), pod_cidr=moved(config.pod_cidr, pods))
+
+
+def _thawed(runtime: ContainerRuntime, config: Config) -> Freezer:
+    (freezer := Freezer(runtime, config.data_dir)).thaw()
+    return freezer
 
 
 def _keep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
@@ -166,6 +170,7 @@ def _connect(
     gate: PolicyGate,
     tokens: Tokens,
     annotations: dict[str, str | None],
+    freezer: Freezer,
 ) -> None:
     def refresh_tokens(node: Node) -> None:
         for uid in tokens.follow(node, manager.running):
@@ -173,7 +178,7 @@ def _connect(
 
     heartbeat.on_node, tokens.on_refreshed = refresh_tokens, heartbeat.poke
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
-    heartbeat.on_registered = manager.resync_static
+    heartbeat.on_registered, freezer.pods = manager.resync_static, manager.pods
     heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
 
 

@@ -18,6 +18,7 @@ from pybernetes.cluster.spec import (
     save,
 )
 from pybernetes.cluster.validation import validate
+from pybernetes.component.ids import SystemIds
 from pybernetes.linux.files import sync_directory
 
 from ..up import purge
@@ -61,6 +62,8 @@ def create(
         keys = takeover.restored_keys(backup.keys, spec, is_copy=False)
         pod_cidr = networks.private_pod_cidr(spec) if spec.has_rootless_network else spec.pod_cidr
         relocation.relocate(keys, original, spec, pod_cidr)
+        if spec.privileged:  # the host's links and the engine's containers are named after them
+            relocation.renew_pod_uids(keys, SystemIds().uid)
         ready = relocation.power_off(keys, spec)
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         with replacing.exclusive(directory):
@@ -93,7 +96,7 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
     for number in spec.added_nodes:
         spec.added_nodes_dir.mkdir(exist_ok=True)
         (spec.added_nodes_dir / f"node-{number}").touch()
-    programs = ["volumes"] * bool(places) + ["images"] * ("images" in places)
+    programs = ["images"] * ("images" in places) + ["volumes"] * bool(places)
     notes = parts.unpack(programs, spec.data_dir, file, places)
     if engine_images.PART in places:
         engine_images.load(spec, parts.Source(file.fileno(), places))

@@ -74,12 +74,11 @@ class Directory:
             sync_directory(self._path)
 
     def _remove_abandoned(self, name: str) -> None:
-        """Remove what killed writers of this name have left. A writer locks before it writes."""
+        """Remove what killed writers of this name have left."""
         for path in self._path.glob(f"{glob.escape(name)}.????????{PARTIAL}"):
             with suppress(OSError), path.open("rb") as file:  # in use, or another user's
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-                if path.stat().st_size:
-                    path.unlink()
+                path.unlink()
 
     def open(self, name: str) -> IO[bytes]:
         path = self._path / name

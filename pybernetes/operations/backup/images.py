@@ -46,7 +46,7 @@ class Layer(msgspec.Struct, frozen=True):
 
     chain: Annotated[str, msgspec.Meta(pattern=r"\A\w+\Z")]
     """Its name in the store from which it was packed, without OWNERS."""
-    part: str
+    number: int
     diff_id: Digest
 
 
@@ -75,19 +75,19 @@ def pack(data_dir: Path) -> None:
                 continue
             for name in image.layers:
                 if name not in packed:
-                    packed[name] = _pack_layer(store.layer(name), f"layer-{len(packed) + 1}")
+                    packed[name] = _pack_layer(store.layer(name), len(packed) + 1)
         stack = [packed[name] for name in reversed(image.layers)]
         is_owned = IS_HOST_ROOT or has_owners(image.layers[0])
         images.append(Image(image.id, image.size_bytes, {**image.document}, names, stack, is_owned))
     parts.emit_values(INDEX, images)
 
 
-def _pack_layer(directory: Path, part: str) -> Layer:
+def _pack_layer(directory: Path, number: int) -> Layer:
     digest = hashlib.sha256()
     for batch in parts.batches(as_tar(trees.read(directory, os.listdir(directory)))):
         digest.update(content := b"".join(batch))
-        parts.emit(part, content)
-    return Layer(directory.name.removesuffix(OWNERS), part, f"sha256:{digest.hexdigest()}")
+        parts.emit(f"layer-{number}", content)
+    return Layer(directory.name.removesuffix(OWNERS), number, f"sha256:{digest.hexdigest()}")
 
 
 def as_tar(records: Iterable[trees.Record]) -> Iterator[bytes]:
@@ -150,7 +150,7 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
 
 async def _add(store: Store, saved: Image, source: parts.Source) -> None:
     async def content(blob: Blob) -> AsyncGenerator[bytes, None]:
-        for frame in source.frames(blob.digest):
+        for frame in source.frames(f"layer-{blob.digest}"):
             yield frame
 
     image = StoredImage(
@@ -163,7 +163,7 @@ async def _add(store: Store, saved: Image, source: parts.Source) -> None:
             if not loses_owners and store.hold_all(image, locks):
                 break
         else:
-            blobs = [Blob(each.part, 0) for each in saved.layers]
+            blobs = [Blob(str(each.number), 0) for each in saved.layers]
             diff_ids = [each.diff_id for each in saved.layers]
             image = replace(
                 image, layers=await layers.ensure(store, blobs, diff_ids, content, locks)

@@ -6,6 +6,7 @@ from typing import Final
 
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.contracts import ingress_ports, local_volumes, published_ports
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
@@ -64,7 +65,7 @@ def listing(title: str, lines: Sequence[str]) -> list[str]:
 def _pods(keys: Iterable[KeyValue]) -> Iterator[Json]:
     """Yield the pods that have not terminated, except mirror pods."""
     for _, pod in objects(keys, PODS):
-        is_mirror = "kubernetes.io/config.mirror" in pod["metadata"].get("annotations", {})
+        is_mirror = well_known.MIRROR_POD in pod["metadata"].get("annotations", {})
         if not is_mirror and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed"):
             yield pod
 

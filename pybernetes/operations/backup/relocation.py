@@ -24,6 +24,7 @@ SERVICES: Final = b"/registry/services/"
 VOLUMES: Final = b"/registry/persistentvolumes/"
 LEASES: Final = b"/registry/coordination.k8s.io/leases/"
 _ADDRESS: Final = re.compile(rb"(?<![\d.])\d{1,3}\.\d{1,3}\.(?=\d+\.\d)")
+_UID: Final = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 Name = tuple[str, str]
 """The namespace and name of an object."""
@@ -45,8 +46,6 @@ def relocation(
     old_dir, new_dir = (orjson.dumps(f"{each.data_dir}/nodes/node-")[:-1] for each in (old, new))
 
     def move(text: bytes) -> bytes:
-        if text.startswith(ENCRYPTED):
-            return text
         if any(before != after and before in text for before, after in prefixes.items()):
             text = _ADDRESS.sub(lambda found: prefixes.get(found[0], found[0]), text)
         return text.replace(old_dir, new_dir)
@@ -72,8 +71,15 @@ def relocate(keys: Sequence[KeyValue], old: ClusterSpec, new: ClusterSpec, pod_c
             old = replace(old, data_dir=Path(root).parent.parent.parent)
             networks[node["spec"].get("podCIDR", old.pod_cidr)] = pod_cidr
     move = relocation(old, new, networks)
-    for each in keys:
+    for each in _readable(keys):
         each.key, each.value = move(each.key), move(each.value)
+
+
+def renew_pod_uids(keys: Sequence[KeyValue], new_uid: Callable[[], str]) -> None:
+    """Replace the UIDs of all pods in place, also where other objects refer to them."""
+    uids = {pod["metadata"]["uid"].encode(): new_uid().encode() for _, pod in objects(keys, PODS)}
+    for each in _readable(keys):
+        each.value = _UID.sub(lambda found: uids.get(found[0], found[0]), each.value)
 
 
 def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
@@ -99,6 +105,10 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
             lease["spec"]["holderIdentity"] = ""
             record.value = orjson.dumps(lease)
     return ready
+
+
+def _readable(keys: Iterable[KeyValue]) -> Iterable[KeyValue]:
+    return (each for each in keys if not each.value.startswith(ENCRYPTED))
 
 
 def name_of(tree: Json) -> Name:

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from urllib.request import Request, urlopen
 
@@ -21,6 +22,7 @@ from pybernetes.pytest import Clusters, Pyb, Snapshot
 from pybernetes.testbed import settling, snapshot
 from pybernetes.testbed.clusters import EMPTY, ClusterPool
 from tests.integration.cluster.test_pytest_plugin import SETTINGS, WEB, without_privileges
+from tests.support.local_cluster import PYBERNETES, run
 from tests.support.waiting import STALL_S, until
 
 pytest_plugins = "pytester"
@@ -172,6 +174,53 @@ def test_other_changes_give_the_next_test_a_new_cluster(
         assert objects(cluster.in_namespace(shop.namespace)).keys() == original.keys()
 
 
+NOTES = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: notes}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: notes}
+spec:
+  terminationGracePeriodSeconds: 0
+  volumes: [{name: notes, persistentVolumeClaim: {claimName: notes}}]
+  containers:
+    - name: main
+      image: any
+      command: [sh, -c, "echo run >>/mnt/runs; cat /mnt/runs; exec sleep 900"]
+      volumeMounts: [{name: notes, mountPath: /mnt}]
+"""
+
+
+@pytest.mark.needs("kubectl", "user-namespaces")
+@pytest.mark.parametrize("start", [Clusters.__call__, Clusters.in_processes])
+def test_a_snapshot_can_have_volumes(pyb_factory, start) -> None:
+    with start(pyb_factory) as cluster:
+        pyb = cluster.namespace()
+        pyb.apply(NOTES)
+        until(lambda: pyb.kubectl("logs", "notes"), "run\n", ignoring=(Exception,))
+        taken = pyb.snapshot(volumes=True)
+    with pyb_factory.restore(taken) as one, pyb_factory.restore(taken) as other:
+        for copy in (one, other):
+            logs = partial(copy.in_namespace(taken.namespace).kubectl, "logs", "notes")
+            until(logs, "run\nrun\n")
+
+
+def test_the_marker_takes_a_saved_cluster(pyb_factory, pytester) -> None:
+    with pyb_factory.in_processes(runtime="fake") as cluster:
+        cluster.in_namespace("default").apply(APP.replace("NAME", "web"))
+        run(PYBERNETES, "save", pytester.path / "a.tar", f"--data-dir={cluster.spec.data_dir}")
+    pytester.makepyfile("""
+import pytest
+@pytest.mark.pybernetes(snapshot="a.tar")
+@pytest.mark.parametrize("turn", [1, 2])
+def test_copy(pyb, turn): pyb.delete("deployment", pyb.get("service", "web")["metadata"]["name"])
+""")
+    pytester.runpytest_subprocess().assert_outcomes(passed=2)
+
+
 def test_a_cluster_of_another_process_refuses_a_snapshot(pyb_factory, shop) -> None:
     with (
         pyb_factory.restore(shop) as cluster,
@@ -221,9 +270,9 @@ def test_the_marker_works_rootless_and_explains_bad_arguments(pytester: pytest.P
     run.assert_outcomes(passed=1, errors=5)
     run.stdout.fnmatch_lines(
         [
-            "E *snapshot: Invalid value: 'missing': there is no such fixture",
-            "E *'tmp_path': the fixture must return pyb.snapshot(), not PosixPath",
-            "E *: must be the name of a fixture",
+            "E *snapshot: Invalid value: 'missing': there is no such fixture, or file */missing",
+            "E *'tmp_path': the fixture must return pyb.snapshot() or the path of a file, *",
+            "E *: must be the name of a fixture, or a path",
             "E *nodes: Forbidden: a snapshot has the settings of the cluster in which it was taken",
             "E *isolation: Invalid value: 'namespace'*",
         ]

@@ -145,7 +145,7 @@ def cluster_of(kind, stack, directory):
                 ("rootless", "rootless-one-id"),
                 ("rootless-one-id", "process"),
                 ("docker", "rootless"),
-                ("cri", "cri"),
+                *((runtime, "beside") for runtime in ("process", "docker", "cri")),
             )
         ),
     ],
@@ -159,10 +159,13 @@ def test_a_copy_has_the_files_of_one_instant(source, target, stack, tmp_path):
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert file.stat().st_size < 60 << 20
 
-    copy, flags, home = cluster_of(target, stack, tmp_path / "target")
+    if target == "beside":
+        copy = Cluster(stack, home / "copy")
+    else:
+        copy, _, home = cluster_of(target, stack, tmp_path / "target")
     file = Path(shutil.move(file, home / "copied.tar"))
     os.chown(file, NOBODY, NOBODY)
-    said = copy.up(f"--from={file}", *(flags if target == "cri" else ()))
+    said = copy.up(f"--from={file}")
     assert "31999 (NodePort of Service default/data)" in said
     first, last = map(int, until(lambda: copy.shell("cat /data/at-start; true")).split())
     assert acknowledged <= last <= first <= last + 1

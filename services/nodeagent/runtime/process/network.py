@@ -158,7 +158,8 @@ def remove_namespace(path: Path, interface: str) -> None:
             stack.enter_context(path.open())  # or the kernel would remove the link at the same time
         while libc.umount2(str(path).encode(), MNT_DETACH) == 0:
             pass
-        leave_namespace(interface)
+        if interface:
+            leave_namespace(interface)
     path.unlink(missing_ok=True)
 
 

@@ -30,6 +30,7 @@ from ...core.pods.observed import Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
 from ...host import log_links, user_namespace
 from ...host.folders import remove
+from ...host.privileges import is_host_root
 from ...uninterrupted import finish, in_thread
 from .. import localhost
 from ..protocol import (
@@ -315,8 +316,10 @@ class ProcessRuntime(ContainerRuntime):
         if self._holder is not None and files.netns.exists():
             await in_thread(rootless.remove_pod, self._holder, files)
         elif files.netns.exists():
+            # without root, a link of that name on the host belongs to a copy of this cluster
+            interface = network.interface_of(uid) if is_host_root() else ""
             async with self._network:
-                await in_thread(network.remove_namespace, files.netns, network.interface_of(uid))
+                await in_thread(network.remove_namespace, files.netns, interface)
         if self._may_mount:
             await in_thread(remove_shared, files)
         if pause := files.pause_pids():

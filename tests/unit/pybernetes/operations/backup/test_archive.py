@@ -4,6 +4,7 @@ import json
 import tarfile
 from hashlib import sha256
 
+import msgspec
 import pytest
 
 from pybernetes.cluster.spec import ClusterError
@@ -141,3 +142,22 @@ def test_unrecognized_newer_or_malicious_archive_is_rejected(message):
     with pytest.raises(ClusterError) as raised:
         read(REFUSED[message])
     assert message in str(raised.value)
+
+
+def test_frames_are_found_again_up_to_the_limit(monkeypatch):
+    monkeypatch.setattr(archive, "FRAMES_MAX", 3)
+    frames = [("volumes-1", b"a"), ("layer-1", bytes(512)), ("volumes-1", b"b" * 513)]
+    file = io.BytesIO()
+    writer = archive.Writer(file, msgspec.structs.replace(MANIFEST, format=2), b"{}")
+    writer.add_page(KEYS[:1])
+    writer.add_leases({})
+    for each in frames:
+        writer.add_frame(*each)
+    with pytest.raises(ClusterError, match="more than 2 TB"):
+        writer.add_frame("volumes-1", b"")
+    writer.finish()
+    content, places = file.getvalue(), archive.read(file, "file").parts
+    found = [(part, content[at : at + size]) for part in places for at, size in places[part]]
+    assert sorted(found) == sorted(frames)
+    with pytest.raises(ClusterError, match="decompress it with gunzip"):
+        archive.read(io.BytesIO(gzip.compress(content)), "file")

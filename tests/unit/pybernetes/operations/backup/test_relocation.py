@@ -1,9 +1,15 @@
+from dataclasses import replace
 from pathlib import Path
+from uuid import UUID
 
+import orjson
 import pytest
 
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations.backup.relocation import relocation
+from pybernetes.contracts import local_volumes, published_ports
+from pybernetes.operations.backup import outside
+from pybernetes.operations.backup.relocation import power_off, relocate, relocation, renew_pod_uids
+from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 OLD = ClusterSpec(Path("/d/c-1"), pod_cidr="127.241.0.0/16", service_cidr="127.99.0.0/16")
 NEW = ClusterSpec(Path("/d/c-2"), pod_cidr="127.240.0.0/16", service_cidr="127.100.0.0/16")
@@ -27,3 +33,80 @@ def test_a_clusters_addresses_and_paths_move(text: bytes, moved: bytes) -> None:
 )
 def test_similar_text_stays(text: bytes) -> None:
     assert relocation(OLD, NEW)(text) == text
+
+
+def stored(key: str, name: str, **tree: object) -> KeyValue:
+    metadata = {"name": name, "namespace": "shop", **tree.pop("metadata", {})}
+    return KeyValue(
+        key=f"/registry/{key}".encode(), value=orjson.dumps({"metadata": metadata, **tree})
+    )
+
+
+def test_a_short_data_directory_does_not_change_other_paths() -> None:
+    text = b'["/data/pgdata","/var/lib/data/nodes/node-1"]'
+    assert relocation(replace(OLD, data_dir=Path("/data")), NEW)(text) == text
+
+
+def test_the_old_directory_and_pod_range_are_read_from_the_node() -> None:
+    root = {"annotations": {local_volumes.ROOT: '/a "b"/nodes/node-1/local-volumes'}}
+    keys = [stored("nodes/node-1", "node-1", metadata=root, spec={"podCIDR": "10.241.1.0/24"})]
+    relocate(keys, OLD, NEW, "10.240.0.0/16")
+    node = orjson.loads(keys[0].value)
+    assert node["spec"] == {"podCIDR": "10.240.1.0/24"}
+    assert (
+        node["metadata"]["annotations"][local_volumes.ROOT] == "/d/c-2/nodes/node-1/local-volumes"
+    )
+
+
+def test_new_pod_uids_keep_references() -> None:
+    old, new, other = (str(UUID(int=each)) for each in range(3))
+    keys = [
+        stored("pods/shop/a", "a", metadata={"uid": old}),
+        stored("configmaps/shop/a", "a", metadata={"uid": other}, data={"owner": old}),
+    ]
+    renew_pod_uids(keys, lambda: new)
+    pod, owned = (orjson.loads(each.value) for each in keys)
+    assert (pod["metadata"]["uid"], owned["data"]["owner"]) == (new, new)
+    assert owned["metadata"]["uid"] == other
+
+
+def test_pods_of_the_machine_are_not_ready_and_give_up_their_leases() -> None:
+    status = {"conditions": [{"type": "Ready", "status": "True"}]}
+    holders = ("real_1234", "real", "simulated_1234", "backup-job")
+    keys = [
+        stored("pods/shop/real", "real", spec={"nodeName": "node-1"}, status=status),
+        stored("pods/shop/simulated", "simulated", spec={"nodeName": "sim-1"}, status=status),
+        *(
+            stored(f"coordination.k8s.io/leases/shop/{it}", it, spec={"holderIdentity": it})
+            for it in holders
+        ),
+    ]
+    assert power_off(keys, NEW) == [("shop", "real")]
+    trees = [orjson.loads(each.value) for each in keys]
+    assert [each["status"]["conditions"][0]["status"] for each in trees[:2]] == ["False", "True"]
+    assert [each["spec"]["holderIdentity"] for each in trees[2:]] == ["", *holders[1:]]
+
+
+def test_shared_volumes_and_fixed_ports_are_named() -> None:
+    container = {"ports": [{"containerPort": 80, "hostPort": 8080}, {"containerPort": 81}]}
+    spec = {
+        "containers": [container],
+        "volumes": [{"hostPath": {"path": "/srv"}}, {"emptyDir": {}}],
+    }
+    published = {"annotations": {published_ports.ANNOTATION: "9000:80"}}
+    own = {"local": {"path": "/d/nodes/node-1/local-volumes/own"}}
+    keys = [
+        stored("pods/shop/web", "web", spec=spec),
+        stored("persistentvolumes/csi", "csi", spec={"csi": {"driver": "ebs"}}),
+        stored(
+            "persistentvolumes/own", "own", metadata={"labels": {local_volumes.NODE: "a"}}, spec=own
+        ),
+        stored(
+            "services/shop/web", "web", metadata=published, spec={"ports": [{"nodePort": 30080}]}
+        ),
+    ]
+    assert outside.volumes(keys, NEW) == ["csi 'ebs' (PV csi)", "hostPath '/srv' (pod shop/web)"]
+    assert outside.host_ports(keys, replace(NEW, ingress="81,444")) == [
+        *("81 (--ingress)", "444 (--ingress)", "8080 (pod shop/web)"),
+        *("9000 (published Service shop/web)", "30080 (NodePort of Service shop/web)"),
+    ]
