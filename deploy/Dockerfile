@@ -28,7 +28,7 @@ ARG PACKAGE=/src
 COPY . /src
 RUN python3 -m pip install --no-cache-dir --no-deps "$PACKAGE"
 COPY deploy/entrypoint.sh /usr/local/bin/entrypoint.sh
-ENV PYBERNETES_DATA_DIR=/var/lib/pybernetes
+ENV PYBERNETES_DATA_DIR=/var/lib/pybernetes PYBERNETES_IMAGE_STORE=private
 # Pods' overlay mounts cannot be on the container's own overlay.
 VOLUME /var/lib/pybernetes
 EXPOSE 6443

@@ -98,7 +98,7 @@ def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
     is_in_docker = getattr(arguments, "in_docker", False)
     with suppress(ClusterError):  # the command reports an invalid directory, if it needs one
         may_follow = words[0] in READ_ONLY and (words[0] != "doctor" or _has_usable_packages())
-        if may_follow and follow_kubeconfig(arguments):
+        if may_follow and not getattr(arguments, "removes", False) and follow_kubeconfig(arguments):
             flag = hints.flag_for(data_dir(arguments))
             print(f"Using kubectl's current cluster: {flag}", file=sys.stderr)
         is_in_docker |= "data_dir" in arguments and data_dirs.is_in_docker(data_dir(arguments))

@@ -2,6 +2,7 @@
 
 import errno
 import fcntl
+import os
 import shutil
 import socket
 import struct
@@ -37,6 +38,7 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
     problems = [
         *_programs(),
         *_directory(spec),
+        *_image_store(),
         *_loopback(),
         *_ports(spec, listening),
         *_networks(spec),
@@ -127,6 +129,19 @@ def _directory(spec: ClusterSpec) -> list[str]:
         probe.unlink()
     except OSError as error:
         return [f"--data-dir: cannot write to {spec.data_dir}: {error.strerror}"]
+    return []
+
+
+def _image_store() -> list[str]:
+    if not os.environ.get("PYBERNETES_IMAGE_STORE"):
+        return []  # the default is not used if it is unsuitable
+    from pybernetes.services.nodeagent.images import location
+
+    try:
+        if (directory := location.configured()) is not None:
+            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+    except OSError as error:
+        return [f"{location.VARIABLE}={os.environ[location.VARIABLE]}: {error.strerror}"]
     return []
 
 

@@ -329,7 +329,7 @@ class ClusterSpec:
 
     @property
     def image_store(self) -> Path:
-        """The image directory that the nodes share."""
+        """The directory of the nodes' image names and records, which also locates the layers."""
         return self.data_dir / "images"
 
     @property

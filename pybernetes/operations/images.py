@@ -1,10 +1,12 @@
-"""Loads locally built images into a cluster's nodes, without a registry."""
+"""Loads locally built images into a cluster's nodes, without a registry, and removes images."""
 
 import asyncio
+import os
+import re
 import shutil
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -12,7 +14,11 @@ from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
+from pybernetes.services.nodeagent.core.images.references import parse
+from pybernetes.services.nodeagent.images import location
+from pybernetes.services.nodeagent.images.layer_store import LayerStore
 from pybernetes.services.nodeagent.images.store import ImageEntry, Store
 from pybernetes.services.nodeagent.node.runtimes import auto_choice
 from pybernetes.services.nodeagent.runtime.detect import START_TIMEOUT_S, detect_runtime
@@ -20,6 +26,17 @@ from pybernetes.services.nodeagent.runtime.process import load
 
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""
+ID_PREFIX = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """The disk space of the layers in a cluster's image store."""
+
+    directory: Path
+    total_bytes: int
+    cluster_bytes: int
+    unreferenced_bytes: int
 
 
 def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool = True) -> list[str]:
@@ -56,14 +73,96 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
 
 def images_of(spec: ClusterSpec) -> list[ImageEntry]:
     """Return the images that the nodes of a cluster have. Raises ClusterError."""
+    return list(_store_of(spec).images())
+
+
+def space_of(spec: ClusterSpec) -> Space:
+    """Return the space that a cluster's image store uses. Raises ClusterError."""
+    store = _store_of(spec)
+    sizes, referenced = store.layers.sizes()
+    own = {layer for each in store.images() for layer in each.image.layers}
+    totals = (sum(sizes.get(each, 0) for each in names) for names in (own, {*sizes} - referenced))
+    return Space(store.layers.path, sum(sizes.values()), *totals)
+
+
+def remove_images(spec: ClusterSpec, references: Sequence[str]) -> Iterator[str]:
+    """Remove names, or images by ID, and yield a line for each. Raises ClusterError.
+
+    An image without a name is freed once no container uses it.
+    """
+    store = _store_of(spec)
+    entries = list(store.images())
+    for entry, names in [_select(entries, each) for each in references]:
+        store.untag(names)
+        store.remove_nameless()
+        left = next((each for each in store.images() if each.image.id == entry.image.id), None)
+        if left is None:
+            note = ""
+        elif any("@" not in each for each in left.names):
+            note = "; the image has another name"
+        else:
+            note = "; the image is freed once no container uses it"
+        yield f"Removed {names[0] if names else entry.image.id[7:19]}{note}"
+
+
+def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
+    """Remove a cluster's unused nameless images, and the layers of no cluster; return the bytes.
+
+    `with_names` also removes its unused images that have a name.
+    """
+    store = Store(spec.image_store) if spec and (spec.image_store / "names").exists() else None
+    stores = {}
+    if (directory := location.configured()) is not None and directory.exists():
+        stores[directory] = LayerStore(directory)
+        stores[directory].open()
+    if store is not None:
+        store.open()
+        stores[store.layers.path] = store.layers
+    before = [(each, each.sizes()[0]) for each in stores.values()]
+    if store is not None:
+        store.remove_incomplete()
+        store.remove_nameless()
+        for entry in list(store.images()) if with_names else ():
+            store.remove(entry.image.id)
+    for each in stores.values():
+        each.sweep(keep_bytes=0)
+    return sum(
+        size
+        for each, sizes in before
+        for name, size in sizes.items()
+        if not each.layer(name).exists()
+    )
+
+
+def _select(entries: Sequence[ImageEntry], text: str) -> tuple[ImageEntry, Sequence[str]]:
+    """Return the image of a name or an ID, and the names to remove. Raises ClusterError."""
+    with suppress(ValueError):  # it may be an ID
+        name = str(parse(text))
+        for each in entries:
+            if name in each.names:
+                is_last = all("@" in other or other == name for other in each.names)
+                is_tag = "@" not in name
+                return each, (name, *each.names) if is_last and is_tag else (name,)
+    prefix = ID_PREFIX.fullmatch(text)
+    found = [each for each in entries if prefix and each.image.id[7:].startswith(prefix[1])]
+    if len(found) != 1:
+        problem = "is the start of several image IDs" if found else "is not an image of the cluster"
+        raise ClusterError(f"{text} {problem}; `pybernetes images` lists them")
+    return found[0], found[0].names
+
+
+def _store_of(spec: ClusterSpec) -> Store:
+    """Return the store of a cluster that uses the process runtime. Raises ClusterError."""
     runtime = _runtime_of(spec)
     if runtime != "process":
         raise ClusterError(
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
             " `docker images` or `crictl images`"
         )
-    (store := Store(spec.image_store)).open()
-    return list(store.images())
+    store = Store(spec.image_store)
+    if spec.data_dir.stat().st_uid == os.geteuid():  # root must create nothing for another user
+        store.open()
+    return store
 
 
 def _runtime_of(spec: ClusterSpec) -> str:

@@ -63,6 +63,7 @@ class RootlessUser:
             *("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"),
             *("env", f"--chdir={self.home}", f"HOME={self.home}", f"XDG_STATE_HOME={self.home}"),
             f"XDG_CACHE_HOME={self.home}/cache",
+            *("XDG_DATA_HOME=", "PYBERNETES_IMAGE_STORE="),  # the default: in the home directory
             f"PYBERNETES_DATA_DIR={self.home}/data",
             f"PYBERNETES_PROXY_RESOLV_CONF={os.devnull}",  # no query leaves the machine
         )

@@ -29,6 +29,8 @@ from . import engine, image, tunnel
 from .engine import docker
 
 VOLUME = "/var/lib/pybernetes"
+IMAGE_STORE = "PYBERNETES_IMAGE_STORE"
+"""Set so that the layers are in the volume, which outlives the container."""
 DATA = f"{VOLUME}/data"
 HOST_FILES = f"{VOLUME}/host"
 """The prefix for copies of host files; the file's absolute path on the host follows."""
@@ -91,6 +93,7 @@ class Container:
             f"--volume={self.name}:{VOLUME}",
             f"--publish={LOOPBACK}::{tunnel.PORT}",
             *(f"--env={data_dirs.VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
+            f"--env={IMAGE_STORE}=private",
             *("--entrypoint=python3", image_name, "-m", f"{__package__}.agent"),
         )
         if engine.attempt("create", MODULES, *arguments).returncode != 0:
@@ -178,6 +181,7 @@ class Container:
             if name in image.PROXY_VARIABLES or name.startswith("PYBERNETES_")
         }
         variables.pop(data_dirs.VARIABLE, None)
+        variables.pop(IMAGE_STORE, None)
         for name, value in launch.settings_of(os.environ).items():
             if os.path.isabs(value) and os.path.isfile(value):
                 variables[name] = self.copy(value)

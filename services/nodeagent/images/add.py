@@ -6,6 +6,7 @@ from typing import Any
 
 from ..core.images import manifests
 from ..core.images.manifests import Manifest
+from ..uninterrupted import in_thread
 from .layers import Content, ensure
 from .store import Store, StoredImage
 
@@ -35,6 +36,6 @@ async def add_image(
             digest=digest,
             keys=(key,),
         )
-        store.add(image)
-        store.tag(image, names)
+        await in_thread(store.add, image)
+        await in_thread(store.tag, image, names)
     return image

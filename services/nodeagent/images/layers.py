@@ -144,7 +144,7 @@ async def _unpack(
 
     The child process inherits the lock, so no new attempt starts while it still writes.
     """
-    bytes_max = shutil.disk_usage(store.path).free - FREE_BYTES_MIN
+    bytes_max = shutil.disk_usage(directory).free - FREE_BYTES_MIN
     parent_socket, child_socket = socket.socketpair()
     parent_socket.setblocking(False)
     with parent_socket:

@@ -10,6 +10,7 @@ from ..core.images import manifests
 from ..core.images.manifests import ImageError, Manifest
 from ..core.images.pull_credentials import Login, fingerprint, key_of
 from ..core.images.references import Reference
+from ..uninterrupted import in_thread
 from .add import add_image
 from .registry import ImageNotAccessible, RateLimited, Registry, is_loopback, registry_of
 from .store import Store, StoredImage, is_outdated
@@ -118,5 +119,5 @@ class Puller:
         stored = self._store.find(f"{image.name}@{digest}") if digest else None
         if stored is None or is_outdated(stored):
             return None
-        self._store.tag(replace(stored, keys=(key,)), [str(image)])
+        await in_thread(self._store.tag, replace(stored, keys=(key,)), [str(image)])
         return stored

@@ -1,32 +1,27 @@
-"""The on-disk image store, shared by all agents of a host that use the same directory.
+"""The images of one cluster on this machine, which all its agents share.
 
-- `layers/CHAIN/`: a layer's files, named by its chain ID; rootless, they all belong to the user
-- `layers/CHAIN-owners/`: the same with their owners, which are subordinate IDs of the user
-- `layers/LAYER-UID-GID/`: a copy with one owner, which is kept only while it is in use
-- `making/CHAIN/`: a layer that is being unpacked or removed
 - `images/ID.json`: an image's config and layers
-- `names/HASH.json`: maps a name to an image
-
-Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
-requires an exclusive lock. There are no reference counts that a crash could corrupt.
+- `names/HASH.json`: maps a name to an image, with the credentials that pulled it
+- `shared`: the path of the `LayerStore` that it shares; without it, this directory is its own
 """
 
 import hashlib
 import json
 import os
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core.images.configuration import Configuration, configuration
 from ..host import folders, user_namespace
+from . import location
+from .layer_store import LayerStore, read_record, records
 
-REMOVED = "removed-"
-"""The name prefix of directories in `making/` that are being removed."""
 OWNERS = "-owners"
 
 
@@ -58,6 +53,8 @@ class ImageEntry:
     image: StoredImage
     names: tuple[str, ...]
     used_at: datetime
+    is_loaded: bool = False
+    """Whether one of its names came from an archive, so that it cannot be pulled again."""
 
 
 def layer_name(chain: str) -> str:
@@ -80,32 +77,39 @@ class Store:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        self.layers = self._chosen() or LayerStore(path, is_shared=False)
 
-    def open(self) -> None:
-        """Create the directories and remove unfinished work.
-
-        After a reboot, also remove images that may not have been flushed to disk, which can be
-        slow.
-        """
-        for name in ("layers", "making", "images", "names"):
+    def open(self, *, may_share: bool = True) -> None:
+        """Create the directories. The first call decides for good where the layers are kept."""
+        for name in ("images", "names"):
             (self.path / name).mkdir(parents=True, exist_ok=True, mode=0o700)
-        self.path.chmod(0o700)  # keep non-root users away from the images' setuid programs
-        boot_file = self.path / "boot"
-        if not boot_file.exists() or boot_file.read_text() != self._boot:
-            for path in (self.path / "images").glob("*.json"):
-                if (_read(path) or {}).get("boot") not in (None, self._boot):
-                    path.unlink(missing_ok=True)
-            self._replace(boot_file, self._boot)
-        self.sweep()
-        self._clear_staging()
+        self.path.chmod(0o700)
+        descriptor = folders.lock(self.path / "images", folders.EXCLUSIVE, wait=True)
+        try:
+            chosen = self._chosen()
+            shared = location.for_new_cluster(self.path) if may_share and not chosen else None
+            self.layers = chosen or LayerStore(shared or self.path, is_shared=shared is not None)
+            self.layers.open()
+            if shared is not None:
+                replace_file(self.path / "shared", os.fsencode(shared), fsync=False)
+        finally:
+            if descriptor is not None:
+                os.close(descriptor)
+        with self.layers.exclusive():
+            self.layers.register(self.path / "images")
+
+    def _chosen(self) -> LayerStore | None:
+        with suppress(FileNotFoundError):
+            if (shared := Path(os.fsdecode((self.path / "shared").read_bytes()))).is_absolute():
+                return LayerStore(shared)
+        return LayerStore(self.path, is_shared=False) if (self.path / "layers").exists() else None
 
     # --- images -------------------------------------------------------------------------------
 
     def find(self, name: str) -> StoredImage | None:
         """Look up an image by fully qualified name or ID."""
-        entry = {"id": name} if name.startswith("sha256:") else _read(self._name(name))
-        record = _read(self._image(entry["id"])) if entry else None
+        entry = {"id": name} if name.startswith("sha256:") else read_record(self._name(name))
+        record = read_record(self._image(entry["id"])) if entry else None
         if (
             not entry
             or not record
@@ -123,92 +127,131 @@ class Store:
 
     def images(self) -> Iterator[ImageEntry]:
         """Yield every image."""
-        names: dict[str, list[str]] = {}
-        for path in (self.path / "names").glob("*.json"):
-            if entry := _read(path):
-                names.setdefault(entry["id"], []).append(entry["name"])
-        for path in sorted((self.path / "images").glob("*.json")):
-            image = self.find(f"sha256:{path.stem}")
+        names = self._names()
+        for id in self._ids():
+            image, entries = self.find(id), names.get(id, ())
             with suppress(FileNotFoundError):
-                used_at = datetime.fromtimestamp(path.stat().st_mtime, UTC)
+                used_at = datetime.fromtimestamp(self._image(id).stat().st_mtime, UTC)
                 if image is not None:
-                    yield ImageEntry(image, tuple(sorted(names.get(image.id, ()))), used_at)
+                    is_loaded = any(not each.get("digest") for each in entries)
+                    sorted_names = tuple(sorted(each["name"] for each in entries))
+                    yield ImageEntry(image, sorted_names, used_at, is_loaded)
 
     def add(self, image: StoredImage) -> None:
-        """Record an image whose layers are present and locked."""
-        content = {
-            "layers": list(image.layers),
-            "size": image.size_bytes,
-            "document": image.document,
-            "boot": self._boot,
-        }
-        self._replace(self._image(image.id), json.dumps(content))
+        """Record an image whose layers are present and locked. Tag it before unlocking them."""
+        record = {"layers": [*image.layers], "size": image.size_bytes, "document": image.document}
+        with self.layers.exclusive():
+            self.layers.register(self.path / "images")
+            _write(self._image(image.id), record)
+        self.use(image)
 
     def tag(self, image: StoredImage, names: Iterable[str]) -> None:
-        """Point these fully qualified names at an image, replacing earlier targets."""
-        for name in names:
-            content = {"name": name, "id": image.id, "digest": image.digest}
-            before, keys = _read(self._name(name)) or {}, set(image.keys)
-            if content.items() <= before.items():
-                keys |= set(before.get("keys", ()))
-            self._replace(self._name(name), json.dumps({**content, "keys": sorted(keys)}))
+        """Point these fully qualified names at an image, replacing earlier targets.
+
+        A digest that comes with a tag is implied: it does not keep the image once the tag moves.
+        """
+        names = list(names)
+        has_tag = any("@" not in each for each in names)
+        with self.layers.exclusive():
+            for name in names:
+                content = {"name": name, "id": image.id, "digest": image.digest}
+                before, keys = read_record(self._name(name)) or {}, set(image.keys)
+                is_implied = has_tag and "@" in name
+                if content.items() <= before.items():
+                    keys |= set(before.get("keys", ()))
+                    is_implied &= before.get("implied", True)
+                _write(self._name(name), {**content, "keys": sorted(keys), "implied": is_implied})
+
+    def untag(self, names: Iterable[str]) -> None:
+        """Remove fully qualified names."""
+        with self.layers.exclusive():
+            for name in names:
+                self._name(name).unlink(missing_ok=True)
 
     def flush(self) -> None:
         """Flush all new images to disk; this may be slow."""
-        unflushed = [
-            path
-            for path in (self.path / "images").glob("*.json")
-            if (_read(path) or {}).get("boot") is not None
-        ]
-        if not unflushed:
-            return
+        directories = [self.path / "images", self.path / "names"]
         with suppress(FileNotFoundError):  # the store was removed meanwhile
-            folders.sync(self.path)
-        for path in unflushed:
-            with suppress(FileNotFoundError), self.exclusive():
-                used, content = path.stat().st_mtime, _read(path)
-                if content is not None:
-                    self._replace(path, json.dumps({**content, "boot": None}), used)
+            if not (files := [path for each in directories for path in each.iterdir()]):
+                return
+            self.layers.flush()
+            for path in (*files, self.path / "shared"):
+                with suppress(FileNotFoundError), path.open("rb") as file:
+                    os.fsync(file.fileno())
+            for path in (*directories, self.path, self.layers.path / "clusters"):
+                sync_directory(path)
 
-    @contextmanager
-    def exclusive(self) -> Iterator[None]:
-        """Lock the image records, so that a rewrite cannot resurrect a removed image."""
-        lock_fd = folders.lock(self.path / "images", folders.EXCLUSIVE, wait=True)
-        try:
-            yield
-        finally:
-            if lock_fd is not None:
-                os.close(lock_fd)
-
-    def use(self, id: str) -> None:
+    def use(self, image: StoredImage) -> None:
         """Update an image's time of last use."""
         with suppress(FileNotFoundError):
-            os.utime(self._image(id))
+            os.utime(self._image(image.id))
+        for layer in image.layers:
+            self.layers.use(layer)
 
     def remove(self, id: str) -> bool:
         """Remove an image and its unshared layers; return False if a container uses it."""
-        image = self.find(id)
-        if image is None:
-            return True
-        top = self.layer(image.layers[0])
-        descriptor = folders.lock(top, folders.EXCLUSIVE)
-        if descriptor is None and top.exists():
-            return False
-        for path in (self.path / "names").glob("*.json"):
-            if (_read(path) or {}).get("id") == id:
-                path.unlink(missing_ok=True)
-        with self.exclusive():
-            self._image(id).unlink(missing_ok=True)
-        if descriptor is not None:
+        with self.layers.exclusive():
+            released = self._forget(id, self._names().get(id, ()))
+        if released is not None:
+            self.layers.sweep(released)
+        return released is not None
+
+    def remove_nameless(self) -> None:
+        """Remove the images that have neither a name nor a container; this may be slow."""
+        released: list[str] = []
+        with self.layers.exclusive():
+            names = self._names()
+            for id in self._ids():
+                if all(each.get("implied") for each in names.get(id, ())):
+                    released += self._forget(id, names.get(id, ())) or ()
+        if released:
+            self.layers.sweep(released)
+
+    def tidy(self) -> None:
+        """Remove nameless images, unfinished work and the cache's surplus; this may be slow."""
+        try:
+            self.remove_nameless()
+            self.layers.sweep()
+        except OSError as error:
+            from pybernetes.component.logs import get_logger
+
+            get_logger("images").warning("cannot remove unused layers", why=str(error))
+
+    def remove_incomplete(self) -> None:
+        """Forget the images that have lost a layer, since they keep their other layers."""
+        with self.layers.exclusive():
+            names = self._names()
+            for id in self._ids():
+                if self.find(id) is None:
+                    self._forget(id, names.get(id, ()))
+
+    def _forget(self, id: str, names: Collection[Mapping[str, Any]]) -> list[str] | None:
+        """Remove an image's records and return its layers; None if it is in use."""
+        layers: list[str] = (read_record(self._image(id)) or {}).get("layers", [])
+        if layers and self.layer(layers[0]).exists():
+            if (descriptor := folders.lock(self.layer(layers[0]), folders.EXCLUSIVE)) is None:
+                return None
             os.close(descriptor)
-        self.sweep()
-        return True
+        for each in names:
+            self._name(each["name"]).unlink(missing_ok=True)
+        self._image(id).unlink(missing_ok=True)
+        return layers
+
+    def _ids(self) -> list[str]:
+        return sorted(f"sha256:{each.stem}" for each in (self.path / "images").glob("*.json"))
+
+    def _names(self) -> dict[str, list[dict[str, Any]]]:
+        """Return the records of all names, by image ID."""
+        names: dict[str, list[dict[str, Any]]] = {}
+        for entry in records(self.path / "names"):
+            names.setdefault(entry["id"], []).append(entry)
+        return names
 
     # --- layers -------------------------------------------------------------------------------
 
     def layer(self, name: str) -> Path:
         """Return a layer's directory, whether or not it exists."""
-        return self.path / "layers" / name
+        return self.layers.layer(name)
 
     def hold(self, layer: str) -> int | None:
         """Take a shared lock on a layer and return its descriptor; None if it is missing."""
@@ -224,78 +267,16 @@ class Store:
         return True
 
     def begin(self, layer: str) -> tuple[Path, int] | None:
-        """Return an empty staging directory for a new layer, and its lock descriptor.
-
-        Return None if another process is unpacking the layer or has just finished it.
-        """
-        path = self.path / "making" / layer
-        path.mkdir(exist_ok=True)
-        descriptor = folders.lock(path, folders.EXCLUSIVE)
-        if descriptor is None:
-            return None
-        exists, has_leftovers = self.layer(layer).exists(), any(path.iterdir())
-        if not exists and not has_leftovers:
-            path.chmod(0o755)
-            return path, descriptor
-        self.abandon(path, descriptor)
-        return None if exists else self.begin(layer)
+        """See `LayerStore.begin`."""
+        return self.layers.begin(layer)
 
     def abandon(self, path: Path, descriptor: int) -> None:
-        """Remove a staging directory and release its lock."""
-        folders.remove(self._hide(path))
-        os.close(descriptor)
+        """See `LayerStore.abandon`."""
+        self.layers.abandon(path, descriptor)
 
     def finish(self, layer: str, descriptor: int) -> None:
-        """Move a complete layer into place, keeping a shared lock on it."""
-        folders.share(descriptor)
-        (self.path / "making" / layer).rename(self.layer(layer))
-
-    def sweep(self) -> None:
-        """Remove the layers that are unreferenced and unlocked; this may be slow."""
-        removed = []
-        with ExitStack() as locks:
-            unlocked = []
-            for path in (self.path / "layers").iterdir():
-                descriptor = folders.lock(path, folders.EXCLUSIVE)
-                if descriptor is not None:
-                    locks.callback(os.close, descriptor)
-                    unlocked.append(path)
-            referenced = {  # read after locking: new layers stay locked until recorded
-                layer
-                for path in (self.path / "images").glob("*.json")
-                for layer in (_read(path) or {"layers": ()})["layers"]
-            }
-            for path in unlocked:
-                if path.name not in referenced:
-                    removed.append(self._hide(path))
-        for path in removed:
-            folders.remove(path)
-
-    def _clear_staging(self) -> None:
-        """Remove staging entries left behind by other processes."""
-        for path in (self.path / "making").iterdir():
-            if path.is_file():
-                path.unlink(missing_ok=True)
-            elif (descriptor := folders.lock(path, folders.EXCLUSIVE)) is not None:
-                self.abandon(path, descriptor)
-
-    def _hide(self, path: Path) -> Path:
-        """Rename a locked directory to a temporary name, and return the new path."""
-        hidden = self.path / "making" / f"{REMOVED}{os.urandom(8).hex()}"
-        path.rename(hidden)
-        return hidden
-
-    def _replace(self, path: Path, text: str, mtime_s: float | None = None) -> None:
-        """Replace a file atomically, optionally setting its modification time."""
-        while True:
-            partial = self.path / "making" / f"note-{os.urandom(8).hex()}"
-            partial.write_text(text)
-            # another process has just cleaned up the staging directory
-            with suppress(FileNotFoundError):
-                if mtime_s is not None:
-                    os.utime(partial, (mtime_s, mtime_s))
-                partial.rename(path)
-                return
+        """See `LayerStore.finish`."""
+        self.layers.finish(layer, descriptor)
 
     def _image(self, id: str) -> Path:
         return self.path / "images" / f"{id.partition(':')[2]}.json"
@@ -305,9 +286,7 @@ class Store:
         return self.path / "names" / f"{hashlib.sha256(name.encode()).hexdigest()}.json"
 
 
-def _read(path: Path) -> dict[str, Any] | None:
-    try:
-        content: dict[str, Any] = json.loads(path.read_text())
-    except FileNotFoundError:
-        return None
-    return content
+def _write(path: Path, record: Mapping[str, Any]) -> None:
+    """Replace a record unless it is unchanged: a power failure could empty the new file."""
+    if read_record(path) != record:
+        replace_file(path, json.dumps(record).encode(), fsync=False)

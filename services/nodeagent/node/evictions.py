@@ -164,7 +164,8 @@ class Evictions:
         self._recorder.event(self._node, "Warning", "EvictionThresholdMet", text)
         if resource in (eviction.STORAGE, eviction.INODES):
             await self._remove_dead_containers()
-            await self._images.remove_unused()
+            is_image_disk = any(each.signal.startswith("imagefs") for each in due)
+            await self._images.remove_unused(is_image_disk=is_image_disk)
             availability = pressure.observe(await self._statistics.node())
             if pressure.is_relieved(self._thresholds, availability):
                 return ()

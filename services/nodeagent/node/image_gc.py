@@ -53,9 +53,14 @@ class ImageGarbageCollector:
             self._next_run_s = now_s + GC_PERIOD_S
             await self.collect()
 
-    async def remove_unused(self) -> None:
-        """Remove all unused images that have reached the minimum age."""
+    async def remove_unused(self, *, is_image_disk: bool = True) -> None:
+        """Remove all unused images that have reached the minimum age, and the cached layers.
+
+        `is_image_disk` tells whether the pressure was measured on the image file system.
+        """
         if self._runtime.name != "docker":
+            if is_image_disk or not await in_thread(self._is_on_other_disk):
+                await self._runtime.remove_cached_layers()
             for image in await self._candidates():
                 await self._remove(image)
 
@@ -69,6 +74,9 @@ class ImageGarbageCollector:
         now, disk = self._clock.now(), await self._disk()
         surplus = surplus_bytes(disk, self._policy)
         target_free_bytes = disk.free_bytes + surplus if surplus else 0
+        self._runtime.remove_nameless_images()  # another cluster's container may have held one
+        if surplus:
+            await self._runtime.remove_cached_layers()
         for image in await self._candidates():
             used_at = image.used_at or self._first_seen[image.id]
             is_too_old = self._age_max and now - used_at > self._age_max
@@ -82,8 +90,12 @@ class ImageGarbageCollector:
         return removable(images, (), self._first_seen, self._policy, now)
 
     async def _disk(self) -> Disk:
-        disk = await in_thread(disk_of, self._image_dir)
+        disk = await in_thread(disk_of, self._runtime.image_folder or self._image_dir)
         return Disk(disk.size_bytes, disk.free_bytes)
+
+    def _is_on_other_disk(self) -> bool:
+        folder = self._runtime.image_folder or self._data_dir
+        return folder.exists() and folder.stat().st_dev != self._data_dir.stat().st_dev
 
     async def _remove(self, image: Image) -> None:
         """Remove an image; the runtime keeps it if it is in use."""

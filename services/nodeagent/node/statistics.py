@@ -169,7 +169,8 @@ class Statistics:
         """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
         stat = numbers((PROC / "stat").read_text())
         meminfo = (PROC / "meminfo").read_text().splitlines()
-        data_dir, runtime_dir = self._config.data_dir, self._runtime.folder
+        data_dir = self._config.data_dir
+        runtime_dir = self._runtime.image_folder or self._runtime.folder
         size_bytes = self._groups.size.memory_bytes
         is_summed = size_bytes or not self._runtime.uses_pod_cgroups
         return Node(

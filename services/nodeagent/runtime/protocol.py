@@ -205,6 +205,8 @@ class ContainerRuntime(Protocol):
     """Whether containers run in the agent's pod cgroups; False with the systemd cgroup driver."""
     folder: Path | None = None
     """The directory of images and writable layers; None if they are in the data directory."""
+    image_folder: Path | None = None
+    """The directory of images, if the writable layers are elsewhere."""
     fault: str = ""
     """Why the runtime is currently unavailable; empty if it is healthy."""
 
@@ -272,6 +274,14 @@ class ContainerRuntime(Protocol):
     async def remove_image(self, id: str) -> None:
         """Remove an image unless a container uses it."""
         ...
+
+    def remove_nameless_images(self) -> None:
+        """Start to remove the images that have neither a name nor a container, if it can."""
+        return
+
+    async def remove_cached_layers(self) -> None:
+        """Remove the layers that belong to no image, if the runtime keeps any."""
+        return
 
     async def image_layers(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event

@@ -80,7 +80,7 @@ def command(verb: str, cluster: ClusterSpec, *args: str | Path) -> int:
 def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) -> None:
     assert command("load", cluster, docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app:1")) == 0
     rebooted = Store(cluster.image_store)
-    rebooted._boot = "another boot"
+    (rebooted.layers.path / "boot").write_text("an earlier one")
     rebooted.open()
     assert rebooted.find("docker.io/library/app:1") is not None
 

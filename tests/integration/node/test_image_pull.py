@@ -79,7 +79,9 @@ async def pull(store: Store, name: str, *logins: Login) -> StoredImage:
 
 def leftovers(store: Store) -> list[str]:
     """Return the layer and staging directories left in the store."""
-    return [str(each) for name in ("layers", "making") for each in (store.path / name).iterdir()]
+    return [
+        str(each) for name in ("layers", "making") for each in store.layers.path.glob(f"{name}/*")
+    ]
 
 
 @pytest.mark.quick
@@ -252,7 +254,7 @@ async def test_corrupt_layer_is_reported_and_leaves_no_files(
     with pytest.raises(ImageError, match=message):
         await pull(store, registry_.add(f"{name}:1", source_image))
     assert not any(store.images())
-    store.sweep()
+    store.layers.sweep(keep_bytes=0)
     assert leftovers(store) == []
 
 
@@ -301,7 +303,7 @@ async def test_layer_entries_cannot_escape_the_layer_directory(
     assert stat.S_IMODE((outside / "victim").stat().st_mode) == 0o600
     inside = store.layer(pulled.layers[0]) / str(outside).lstrip("/")
     assert {each.name for each in inside.iterdir()} == {"made", "made-too", "through", "victim"}
-    assert stat.S_IMODE(store.path.stat().st_mode) == 0o700  # protects devices and setuid files
+    assert stat.S_IMODE(store.layers.path.stat().st_mode) == 0o700  # it has setuid files
 
 
 @pytest.mark.parametrize("how", ["plain", "zstd"])
@@ -386,7 +388,7 @@ async def test_killed_pull_does_not_affect_the_next_pull(
     name = registry_.add("app:1", image(BASE, layer(Entry("noise", os.urandom(2 * MIB)))))
     registry_.breaks_after, registry_.resumes = MIB, Event()
     process = await asyncio.create_subprocess_exec(sys.executable, "-c", PULL, store.path, name)
-    staging = store.path / "making"
+    staging = store.layers.path / "making"
     while not any(staging.glob("*/noise")):
         assert process.returncode is None
         await asyncio.sleep(0.001)
@@ -396,7 +398,7 @@ async def test_killed_pull_does_not_affect_the_next_pull(
     pulled = await pull(store, name)
     assert [store.layer(each).exists() for each in pulled.layers] == [True, True]
     assert [each for each in staging.iterdir() if not each.name.startswith("removed-")] == []
-    Store(store.path).open()
+    store.tidy()
     assert list(staging.iterdir()) == []
 
 
@@ -410,28 +412,28 @@ async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
     store.flush()
     await pull(store, registry_.add("app:2", image(HELLO)))
     os.close(lock_fd)
-    for path in (store.path / "images").iterdir():
-        path.write_text(path.read_text().replace(store._boot, "an earlier one"))
-    (store.path / "boot").write_text("an earlier one")
+    (store.layers.path / "boot").write_text("an earlier one")
     Store(store.path).open()
+    store.tidy()
     assert [each.image.id for each in store.images()] == [pulled.id]
     assert [Path(each).name for each in leftovers(store)] == [pulled.layers[0]]
     assert store.remove(pulled.id)
     assert leftovers(store) == []
 
 
-async def test_image_removed_during_a_flush_is_not_restored(
+async def test_layer_replaced_during_a_flush_does_not_count_as_flushed(
     store: Store, registry_: ImageRegistry
 ) -> None:
-    await pull(store, registry_.add("app:1", image(BASE)))
-    (file,) = (store.path / "images").iterdir()
-    with store.exclusive():
+    pulled = await pull(store, registry_.add("app:1", image(BASE)))
+    with store.layers.exclusive():
         flush = asyncio.create_task(asyncio.to_thread(store.flush))
         await eventually(waits_for_a_lock)
-        file.unlink()
+        store.layer(pulled.layers[0]).rename(store.path / "old")
+        store.layer(pulled.layers[0]).mkdir()
     await flush
+    (store.layers.path / "boot").write_text("an earlier one")
+    store.open()
     assert list(store.images()) == []
-    assert not file.exists()
 
 
 def waits_for_a_lock() -> bool:

@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.host import folders
-from pybernetes.services.nodeagent.images import add, layers, store
+from pybernetes.services.nodeagent.images import add, layer_store, layers, store
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store, StoredImage
 from tests.support.image_layers import Entry, image, layer
@@ -20,7 +20,7 @@ from tests.support.interruptions import cancelled_at, changes_of, killed_at
 pytestmark = pytest.mark.needs("root")
 
 LAYERS = (layer(Entry("one/file", b"1")), layer(Entry("one/two/file", b"2")))
-FILES = [Path(module.__file__) for module in (store, layers, folders, add)]
+FILES = [Path(module.__file__) for module in (store, layer_store, layers, folders, add)]
 CONCURRENCY = 8
 
 
@@ -36,13 +36,16 @@ async def pull(store: Store, name: str) -> StoredImage:
 
 def open_store(path: Path) -> Store:
     store = Store(path)
+    path.mkdir(exist_ok=True)
+    (path / "shared").write_text(str(path / "store"))
     store.open()
     return store
 
 
 def stored_paths(path: Path) -> list[str]:
-    """Return all paths in a store except its boot ID file."""
-    paths = [str(each.relative_to(path)) for each in path.glob("*/**/*")]
+    """Return the paths of a store's records and layers."""
+    patterns = ("images/*.json", "names/*.json", "store/layers/**/*", "store/making/**/*")
+    paths = [str(each.relative_to(path)) for pattern in patterns for each in path.glob(pattern)]
     return sorted(paths)
 
 
@@ -60,7 +63,7 @@ async def test_cancelling_a_pull_at_any_await_leaks_nothing(tmp_path: Path, name
         for each in list(store.images()):
             assert is_intact(store, each.image)
             assert store.remove(each.image.id)
-        store.sweep()
+        store.layers.sweep(keep_bytes=0)
         assert stored_paths(store.path) == []
         return was_cancelled
 

@@ -181,7 +181,7 @@ async def test_image_in_use_by_a_container_is_not_removed(
     await runtime.remove_sandbox("uid")
     await runtime.remove_image(remaining.id)
     assert await runtime.images() == []
-    assert list((settings.data_dir / "images" / "layers").iterdir()) == []
+    assert list((runtime.image_folder / "layers").iterdir()) == []
     await runtime.close()
 
 

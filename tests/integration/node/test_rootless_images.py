@@ -39,7 +39,7 @@ async def main(directory, registry):
     await runtime.remove_sandbox("uid")
     for each in await runtime.images():
         await runtime.remove_image(each.id)
-    print(json.dumps([output, len(list(settings.data_dir.glob("images/layers/*")))]))
+    print(json.dumps([output, len(list(runtime.image_folder.glob("layers/*")))]))
     await runtime.close()
 
 with tempfile.TemporaryDirectory() as name, ImageRegistry() as registry:

@@ -43,7 +43,7 @@ class Image:
     used_at: datetime | None = None
     """When a container last started from the image, if known."""
     pinned: bool = False
-    """Whether the runtime pins the image, which exempts it from garbage collection."""
+    """Whether garbage collection must keep it: it cannot be pulled again, or is the runtime's."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -162,7 +162,7 @@ def image_of(image: pb.Image) -> Image:
         names=(*image.repo_tags, *image.repo_digests),
         size_bytes=image.size,
         user=str(image.uid.value) if image.HasField("uid") else image.username,
-        pinned=image.pinned,
+        pinned=image.pinned or bool(image.repo_tags and not image.repo_digests),  # loaded
     )
 
 

@@ -89,7 +89,7 @@ class DockerImages:
         from ...images.store import Store
 
         store, name = Store(directory), f"localhost/volume:{id.partition(':')[2]}"
-        await in_thread(store.open)
+        await in_thread(store.open, may_share=False)
         if (stored := store.find(name)) is None:
             archive = directory / "export.tar"
             try:

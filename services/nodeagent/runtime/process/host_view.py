@@ -30,6 +30,7 @@ RUN: Final = Path("/run")
 HOMES, ROOT_HOME = Path("/home"), Path("/root")
 CREDENTIALS: Final = (
     *(".aws", ".azure", ".config/gcloud", ".docker", ".gnupg", ".kube", ".pybernetes", ".ssh"),
+    ".local/share/pybernetes",
 )
 """Directories of a home that are masked even where the home is visible."""
 TOOLCHAINS: Final = (

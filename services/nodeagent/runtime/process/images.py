@@ -3,14 +3,15 @@
 import asyncio
 import os
 import platform
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from datetime import datetime
+from dataclasses import replace
 from pathlib import Path
-from threading import Thread
+from threading import Lock, Thread
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
+from pybernetes.component.logs import get_logger
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 
@@ -21,6 +22,7 @@ from ...core.images.pull_credentials import Login, matching, may_use
 from ...core.images.references import Reference
 from ...core.images.sources import NEVER, mirrors, wants_image
 from ...core.pods.observed import Image
+from ...host import private_dirs
 from ...images.store import Store, StoredImage
 from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, EmitEvent, StartError
@@ -29,6 +31,8 @@ from .namespaces import explain_image_error
 
 if TYPE_CHECKING:
     from ...images.pull import Puller
+
+log = get_logger("images")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +82,16 @@ class LocalImages:
         self.store = Store((config.image_dir or config.data_dir / "images").absolute())
         self._pulls = Pulls(config.docker_login)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._chores: set[Callable[[], None]] = set()
+        self._chores_lock = Lock()
 
     async def start(self) -> None:
         """Clean up unfinished work of a previous agent."""
         if self._mode != NEVER:
             await in_thread(self.store.open)
-            self._flush_in_background()
+            if self.store.layers.is_shared:  # it holds private images
+                await in_thread(private_dirs.register, self.store.layers.path)
+            self._in_background(self._settle)
 
     def is_needed(self, config: ContainerConfig) -> bool:
         """Return whether a container runs on its image, not the host's files. Raises StartError."""
@@ -128,7 +136,9 @@ class LocalImages:
             image = self.usable(config)
             if image is not None and await in_thread(self.store.hold_all, image, locks):
                 break  # otherwise the image was just removed
-        self.store.use(image.id)
+        self.store.use(image)
+        if (name := reference_of(config.image)).digest:  # it now keeps the image, as a tag does
+            await in_thread(self.store.tag, image, [str(name)])
         return image
 
     def usable(self, config: ContainerConfig) -> StoredImage | None:
@@ -154,7 +164,7 @@ class LocalImages:
                     raise StartError("ErrImagePull", explain_image_error(error)) from error
                 except OSError as error:
                     raise StartError("ErrImagePull", f"cannot store the image: {error}") from error
-                self._flush_in_background()
+                self._in_background(self._settle)
         return stored
 
     @cached_property
@@ -163,19 +173,47 @@ class LocalImages:
 
         return Puller(self.store, platform.machine(), self._insecure, self._mirrors)
 
-    def _flush_in_background(self) -> None:
-        """Flush new images to disk in the background, since that may be slow."""
-        Thread(target=self.store.flush, name="images-settle", daemon=True).start()
+    def release(self) -> None:
+        """Free the nameless images, after a container or an image volume has let go of one."""
+        if self._mode != NEVER:
+            self._in_background(self.store.remove_nameless)
+
+    def _settle(self) -> None:
+        self.store.flush()
+        self.store.tidy()
+
+    def _in_background(self, chore: Callable[[], None]) -> None:
+        """Do slow work that may be interrupted at any time. A burst of requests runs it once."""
+
+        def run() -> None:
+            with self._chores_lock:
+                self._chores.discard(chore)
+                try:
+                    chore()
+                except OSError as error:
+                    log.warning("cannot maintain the image store", why=str(error))
+
+        if chore not in self._chores:
+            self._chores.add(chore)
+            Thread(target=run, name="images", daemon=True).start()
 
     async def images(self) -> list[Image]:
         if self._mode == NEVER:
             return []
         entries = await in_thread(lambda: list(self.store.images()))
-        return [_describe(each.image, each.names, each.used_at) for each in entries]
+        return [
+            replace(_describe(each.image, each.names), used_at=each.used_at, pinned=each.is_loaded)
+            for each in entries
+        ]
 
     async def remove(self, id: str) -> None:
         """Remove an image unless a container uses it."""
         await in_thread(self.store.remove, id)
+
+    async def remove_cached(self) -> None:
+        """Remove the layers that no cluster refers to."""
+        if self._mode != NEVER:
+            await in_thread(self.store.layers.sweep, keep_bytes=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,14 +235,8 @@ class _ImagesOf:
         return _describe(await self.images.pull(config, logins), (config.image,))
 
 
-def _describe(image: StoredImage, names: tuple[str, ...], used_at: datetime | None = None) -> Image:
-    return Image(
-        id=image.id,
-        names=names,
-        size_bytes=image.size_bytes,
-        user=image.configuration.user,
-        used_at=used_at,
-    )
+def _describe(image: StoredImage, names: tuple[str, ...]) -> Image:
+    return Image(image.id, names, image.size_bytes, image.configuration.user)
 
 
 def _has_program(config: ContainerConfig) -> bool:

@@ -29,6 +29,7 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
     except (ImageError, ValueError) as error:
         raise ImageError(explain_image_error(error)) from error
     store.flush()  # otherwise a reboot would discard an image that cannot be pulled again
+    store.tidy()
     return names
 
 

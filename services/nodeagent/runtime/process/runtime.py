@@ -111,6 +111,8 @@ class ProcessRuntime(ContainerRuntime):
         elif self._holder is not None:
             await in_thread(rootless.add_node, self._holder, self._config)
         await self._images.start()
+        if self._images.store.layers.is_shared:
+            self.image_folder = self._images.store.layers.path
         if not is_first:
             await kill_unfinished(self._root)
         for uid in await self.pods():
@@ -336,6 +338,7 @@ class ProcessRuntime(ContainerRuntime):
             locks.close()
         if files.path.exists():
             await in_thread(remove, files.path)
+        self._images.release()
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
         """Return each container's disk usage; its writable layer may be in memory instead."""
@@ -346,6 +349,12 @@ class ProcessRuntime(ContainerRuntime):
 
     async def remove_image(self, id: str) -> None:
         await self._images.remove(id)
+
+    def remove_nameless_images(self) -> None:
+        self._images.release()
+
+    async def remove_cached_layers(self) -> None:
+        await self._images.remove_cached()
 
     async def image_layers(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -421,6 +430,7 @@ class ProcessRuntime(ContainerRuntime):
 
         def on_exit() -> None:
             self._unwatch(files.path)
+            self._images.release()
             self._on_change(uid)
 
         self._watched[files.path] = descriptor

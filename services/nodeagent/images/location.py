@@ -1,0 +1,69 @@
+"""Chooses the directory in which a user's clusters share the layers of their images."""
+
+import ctypes
+import errno
+import os
+import pwd
+from contextlib import suppress
+from pathlib import Path
+
+from pybernetes.linux.libc import checked, libc
+
+from ..host import user_namespace
+
+VARIABLE = "PYBERNETES_IMAGE_STORE"
+PRIVATE = "private"
+"""The value of VARIABLE that keeps a new cluster's layers in its data directory."""
+OVERLAY = 0x794C7630
+LOCAL = (0xEF53, 0x58465342, 0x9123683E, 0x2FC12FC1, 0xF2F52010, 0xCA451A4E, 0x01021994)
+"""ext4, XFS, Btrfs, ZFS, F2FS, bcachefs and tmpfs: they can hold layers, and only this machine
+mounts them. Source: statfs(2).
+"""
+STATFS_WORDS = 32
+
+
+def configured() -> Path | None:
+    """Return the directory that the environment selects, which may not exist yet.
+
+    Each user has a subdirectory of VARIABLE, which sudo may pass on: layers record whiteouts and
+    owners differently for root. Raises OSError if VARIABLE is invalid.
+    """
+    if (value := os.path.expanduser(os.environ.get(VARIABLE, ""))) == PRIVATE:
+        return None
+    if os.path.isabs(value):
+        return Path(os.path.realpath(value), str(user_namespace.host_ids().uid))
+    if value:
+        raise OSError(errno.EINVAL, f"must be an absolute path or `{PRIVATE}`", VARIABLE)
+    data = os.environ.get("XDG_DATA_HOME", "")
+    if not os.path.isabs(data):
+        if not os.path.isdir(home := _home()):
+            return None
+        data = os.path.join(home, ".local", "share")
+    directory = Path(os.path.realpath(f"{data}/pybernetes/images"))
+    parent = _nearest(directory)  # under `sudo -E` it belongs to another user
+    is_own = parent.is_dir() and parent.stat().st_uid == os.geteuid()
+    return directory if is_own and os.access(parent, os.W_OK) else None
+
+
+def for_new_cluster(own: Path) -> Path | None:
+    """Return where a cluster shares its layers; None if it keeps them in its directory `own`."""
+    if (directory := configured()) is None or os.environ.get(VARIABLE):
+        return directory
+    kind = _file_system(_nearest(directory))
+    return directory if kind in LOCAL or kind == OVERLAY == _file_system(own) else None
+
+
+def _home() -> str:
+    with suppress(KeyError):
+        return os.environ.get("HOME") or pwd.getpwuid(user_namespace.host_ids().uid).pw_dir
+    return ""
+
+
+def _nearest(path: Path) -> Path:
+    return next(each for each in (path, *path.parents) if os.path.exists(each))
+
+
+def _file_system(path: Path) -> int:
+    fields = (ctypes.c_ulong * STATFS_WORDS)()
+    checked(libc.statfs(os.fsencode(path), fields), path=path)
+    return int(fields[0])
