@@ -12,6 +12,7 @@ requires an exclusive lock. There are no reference counts that a crash could cor
 """
 
 import errno
+import fcntl
 import hashlib
 import json
 import os
@@ -67,6 +68,7 @@ class LayerStore:
             yield
         finally:
             if descriptor is not None:
+                fcntl.flock(descriptor, fcntl.LOCK_UN)  # another thread may have forked
                 os.close(descriptor)
 
     def register(self, directory: Path) -> None:

@@ -4,6 +4,7 @@ import ctypes
 import errno
 import os
 import pwd
+import shutil
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,6 +21,8 @@ LOCAL = (0xEF53, 0x58465342, 0x9123683E, 0x2FC12FC1, 0xF2F52010, 0xCA451A4E, 0x0
 mounts them. Source: statfs(2).
 """
 STATFS_WORDS = 32
+FREE_BYTES_MIN = 10 * 10**9
+"""What another file system must have free: the user may have moved the cluster for lack of it."""
 
 
 def configured() -> Path | None:
@@ -49,8 +52,10 @@ def for_new_cluster(own: Path) -> Path | None:
     """Return where a cluster shares its layers; None if it keeps them in its directory `own`."""
     if (directory := configured()) is None or os.environ.get(VARIABLE):
         return directory
-    kind = _file_system(_nearest(directory))
-    return directory if kind in LOCAL or kind == OVERLAY == _file_system(own) else None
+    kind = _file_system(parent := _nearest(directory))
+    if parent.stat().st_dev == own.stat().st_dev:
+        return directory if kind in (*LOCAL, OVERLAY) else None
+    return directory if kind in LOCAL and shutil.disk_usage(parent).free >= FREE_BYTES_MIN else None
 
 
 def _home() -> str:

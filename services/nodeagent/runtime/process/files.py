@@ -3,12 +3,13 @@
 - `pods/UID/sandbox.json`: the pod's network
 - `pods/UID/{netns,ipcns,userns}`: bind mounts of its network, IPC and user namespaces
 - `pods/UID/shm/`: the /dev/shm that its containers share
+- `pods/UID/volume-layers/`: an empty file for each layer of its image volumes
 - `pods/UID/containers/NAME/ATTEMPT/`: spec.json, state.json, exit.json, log, scratch/
 """
 
 import json
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -141,6 +142,17 @@ class PodFiles:
     def shm(self) -> Path:
         """The directory that the containers mount at /dev/shm."""
         return self.path / "shm"
+
+    def volume_layers(self) -> list[str]:
+        """Return the names of the layers of the pod's image volumes."""
+        return [each.name for each in self.path.glob("volume-layers/*")]
+
+    def add_volume_layers(self, layers: Iterable[Path]) -> None:
+        """Record an image volume's layers, so that they can be locked again."""
+        self.path.mkdir(exist_ok=True, mode=0o700)
+        (self.path / "volume-layers").mkdir(exist_ok=True)
+        for each in layers:
+            (self.path / "volume-layers" / each.name).touch()
 
     def sandbox(self) -> dict[str, Any] | None:
         """Return the contents of sandbox.json; None unless the sandbox is intact.

@@ -86,11 +86,15 @@ class LocalImages:
         self._chores_lock = Lock()
 
     async def start(self) -> None:
-        """Clean up unfinished work of a previous agent."""
+        """Open the store."""
         if self._mode != NEVER:
             await in_thread(self.store.open)
             if self.store.layers.is_shared:  # it holds private images
                 await in_thread(private_dirs.register, self.store.layers.path)
+
+    def settle(self) -> None:
+        """Flush new images and remove what is left over, in the background."""
+        if self._mode != NEVER:
             self._in_background(self._settle)
 
     def is_needed(self, config: ContainerConfig) -> bool:
@@ -164,7 +168,7 @@ class LocalImages:
                     raise StartError("ErrImagePull", explain_image_error(error)) from error
                 except OSError as error:
                     raise StartError("ErrImagePull", f"cannot store the image: {error}") from error
-                self._in_background(self._settle)
+                self.settle()
         return stored
 
     @cached_property

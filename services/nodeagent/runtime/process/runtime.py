@@ -118,6 +118,11 @@ class ProcessRuntime(ContainerRuntime):
         for uid in await self.pods():
             for files in PodFiles(self._root / uid).all_runs():
                 self._watch(uid, files)
+            for layer in PodFiles(self._root / uid).volume_layers():
+                if (lock := await in_thread(self._images.store.hold, layer)) is not None:
+                    volumes = self._mounted.setdefault(uid, {"": ExitStack()})
+                    volumes[""].callback(os.close, lock)  # their names may have moved on
+        self._images.settle()
 
     async def run_events(self) -> None:
         """Block forever; exits are detected through pidfds."""
@@ -233,6 +238,9 @@ class ProcessRuntime(ContainerRuntime):
             spec = spec_of(
                 self._config, self._settings, sandbox, config, image, target_pid, restriction
             )
+            if uid in self._mounted:  # the shim keeps them while no agent runs
+                layers = map(self._images.store.layer, files.volume_layers())
+                spec["volume_layers"] = [str(each) for each in layers if each.exists()]
             if spec["mode"] != "plain":
                 await owners.adapt(spec, config.mounts, self._images.store, locks)
             if spec["mode"] == "user":
@@ -363,6 +371,7 @@ class ProcessRuntime(ContainerRuntime):
         refuse("volumes", await self._restriction())
         with ExitStack() as locks:
             layers = await self._images.layers_of(config, locks, emit)
+            PodFiles(self._root / uid).add_volume_layers(layers)
             volumes = self._mounted.setdefault(uid, {})
             previous, volumes[config.name] = volumes.get(config.name), locks.pop_all()
         if previous is not None:

@@ -17,6 +17,7 @@ Each run has a directory, whose `spec.json` fully describes the container:
 - `layers`: the layer directories of the root file system, topmost first; if absent, the host's
   files are used. With layers, `working_dir` and `env` default to the image's, and HOME defaults to
   the user's home directory.
+- `volume_layers`: the layer directories of the pod's image volumes, which are only locked.
 - `user`: as in an image config (`name`, `uid`, `uid:gid`, `name:group`), resolved in the new root.
   The pod's `uid`, `gid` and `groups` take precedence. With `strict_groups`, memberships in the
   image's /etc/group are ignored.

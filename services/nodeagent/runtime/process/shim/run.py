@@ -33,7 +33,7 @@ def run(directory: str, client: socket.socket) -> int:
     with open(f"{directory}/spec.json") as file:
         spec = json.load(file)
     os.umask(0o077)  # the logs must be private
-    lock_layers(spec.get("layers") or ())
+    lock_layers([*(spec.get("layers") or ()), *spec.get("volume_layers", ())])
     listener = listen(directory)
     child_streams, outputs, stdin = streams(spec)
     shim_socket, child_socket = socket.socketpair()
