@@ -13,6 +13,7 @@ import yaml
 from tests.support.machines.clusters import (
     IMAGE,
     RUNTIME,
+    busybox_archive,
     join,
     load_busybox,
     wait_until_ready,
@@ -276,3 +277,19 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
 
     two.pybernetes("restore", archive)
     assert stored(two) == before
+
+
+@pytest.mark.parametrize("release", [FOURTH], indirect=True)
+def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, release):
+    machine = lab.add("one")
+    machine.pybernetes("up", RUNTIME, "--images=always", bin=release[1])
+    (path := machine.directory / "busybox.tar").write_bytes(busybox_archive())
+    machine.pybernetes("load", path, bin=release[1])
+    machine.pybernetes("down", bin=release[1])
+    (machine.data_dir / "images" / "boot").write_text("an earlier one")
+    assert machine.pybernetes("images", "prune") == "Freed 0.0 MB\n"
+    machine.pybernetes("up")
+    deploy(machine, "web", IMAGE, SERVE)
+    assert "once no container uses it" in machine.pybernetes("images", "remove", IMAGE)
+    machine.kubectl("delete", "deployment/web")
+    until(lambda: list(machine.data_dir.glob("images/layers/*")), [])
