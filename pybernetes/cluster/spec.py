@@ -258,8 +258,12 @@ class ClusterSpec:
     @property
     def control_address(self) -> str:
         """The abstract socket on which the supervisor reports its status."""
+        return self.control_address_of(os.getuid())
+
+    def control_address_of(self, uid: int) -> str:
+        """Like `control_address`, in a user namespace; `uid` is the user's on the host."""
         digest = hashlib.sha256(str(self.data_dir).encode()).hexdigest()
-        return f"\0pybernetes-{os.getuid()}-{digest[:16]}"
+        return f"\0pybernetes-{uid}-{digest[:16]}"
 
     @property
     def dns_address(self) -> str:

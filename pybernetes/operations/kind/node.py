@@ -21,6 +21,7 @@ from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.mirrors import mirrors
 from pybernetes.services.nodeagent.core.pods.status import status_patch
+from pybernetes.services.nodeagent.host import user_namespace
 from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
 from pybernetes.transport.tasks import TaskGroup
@@ -109,7 +110,7 @@ class KindNode:
         """Follow until the supervisor dies; its successor restarts this agent."""
         with socket.socket(socket.AF_UNIX) as control, suppress(ConnectionError):
             # uvloop cannot connect to an abstract address
-            control.connect(self._spec.control_address)
+            control.connect(self._spec.control_address_of(user_namespace.host_ids().uid))
             reader, writer = await asyncio.open_unix_connection(sock=control)
             with closing(writer):
                 async for line in reader:

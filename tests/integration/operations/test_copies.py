@@ -187,6 +187,21 @@ def test_a_copy_has_the_files_of_one_instant(source, target, stack, tmp_path):
     assert len(addresses) == 2
 
 
+@pytest.mark.long
+def test_a_rootless_kind_cluster_is_copied_with_its_mirror_pods(stack):
+    user = stack.enter_context(rootless_user())
+    original, copy = (
+        Cluster(stack, user.home / "data/clusters" / name, user.prefix)
+        for name in ("kind-kind", "kind-copy")
+    )
+    user.run("kind", "create", "cluster", f"--kubeconfig={user.home}/config")
+    original.run("save", "saved.tar")
+    copy.up("--from=saved.tar")
+    assert user.run("kind", "get", "clusters").split() == ["copy", "kind"]
+    pods = copy.local.kubectl("get", "pods", "--all-namespaces", "--no-headers").splitlines()
+    assert {tuple(line.split()[2:4]) for line in pods} == {("1/1", "Running")}
+
+
 def writer_pid(cluster):
     (state,) = cluster.local.data_dir.glob("nodes/*/pods/*/containers/writer/0/state.json")
     return json.loads(state.read_text())["pid"]
