@@ -37,7 +37,7 @@ set -e; ip link set lo up
 for each in /etc/hosts /etc/hostname /etc/resolv.conf; do mount --bind $each $each; done
 mount -t tmpfs none "$0"; cd "$0"; mkdir lower upper work root
 mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none root
-exec "$1" -c "$2" "$0/root"
+PYBERNETES_IMAGE_STORE="$0/root/store" exec "$1" -c "$2" "$0/root"
 """
 SCENARIO = """
 import asyncio, pathlib, sys
