@@ -217,6 +217,7 @@ bench-ratios: clients  ## measure and rewrite every figure of docs/performance.m
 	$(BENCH)proxy.py bulk connections dns --rounds 3
 	$(BENCH)ingress.py --rounds 3
 	$(BENCH)network_policy.py --rounds 3
+	$(BENCH)image_store.py
 	@# make expands the whole recipe first, so this is the time of its start.
 	$(BIN)/python tests/benchmarks/results_page.py --since $(shell date +%s)
 ifneq ($(BASELINE),)
