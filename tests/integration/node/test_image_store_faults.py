@@ -1,7 +1,7 @@
 """Clusters that share an image store, under `kill -9`, purges and power failures.
 
-Each cluster is a process that pulls, loads, removes and prunes. Whatever happens, every layer is whole,
-each cluster has exactly the names that it was told it has, and a last prune leaves nothing.
+Each cluster is a process that pulls, loads, removes and prunes. Every layer stays whole, each
+cluster has exactly the names that it was told it has, and a last prune leaves nothing.
 """
 
 import asyncio
