@@ -20,6 +20,7 @@ from pybernetes.cluster.spec import (
 from pybernetes.cluster.validation import validate
 from pybernetes.component.ids import SystemIds
 from pybernetes.linux.files import sync_directory
+from pybernetes.services.nodeagent.images.store import Store
 
 from ..up import purge
 from . import (
@@ -38,9 +39,10 @@ from . import (
 FIXED = ("stores", *networks.FLAGS)
 """The fields that only a new cluster can choose."""
 NOT_SAVED = "Not in the archive, and shared with every other cluster here that uses them:"
-FIXED_PORTS = (
-    "Only one cluster on this machine can have each of these ports on 127.0.0.1; the others get the"
-    " event FailedListen, or have it only at their nodes' addresses:"
+FIXED_PORTS = "Only the first cluster on this machine gets these ports on 127.0.0.1:"
+SHARED_NETWORK = (
+    "Pods share the host's network, so one that listens on all addresses takes that port, and its"
+    " clients, from the other copies. To prevent that, add --rootless-network isolated."
 )
 
 
@@ -80,6 +82,8 @@ def create(
             notes = unpack(spec, file, backup.parts)
             restoring.install(spec, shared, replace(backup, keys=keys))
             on_failure.pop_all()
+    if ready and not (spec.privileged or spec.has_rootless_network):
+        notes.append(SHARED_NETWORK)
     if not backup.parts:
         notes.append("This is a backup, which has neither images nor the data of volumes.")
     for note in (
@@ -97,10 +101,21 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
         spec.added_nodes_dir.mkdir(exist_ok=True)
         (spec.added_nodes_dir / f"node-{number}").touch()
     programs = ["images"] * ("images" in places) + ["volumes"] * bool(places)
-    notes = parts.unpack(programs, spec.data_dir, file, places)
-    if engine_images.PART in places:
-        engine_images.load(spec, parts.Source(file.fileno(), places))
+    with ExitStack() as on_failure:
+        if "images" in places:
+            (store := Store(spec.image_store)).open()
+            on_failure.callback(_remove_images, store, store.layers.names())
+        notes = parts.unpack(programs, spec.data_dir, file, places)
+        if engine_images.PART in places:
+            engine_images.load(spec, parts.Source(file.fileno(), places))
+        on_failure.pop_all()
     return notes
+
+
+def _remove_images(store: Store, layers_before: set[str]) -> None:
+    for each in store.images():
+        store.remove(each.image.id)
+    store.layers.sweep(store.layers.names() - layers_before)
 
 
 def _require_unused(directory: Path) -> None:

@@ -135,7 +135,7 @@ def _zeros(count: int) -> Iterator[bytes]:
 def unpack(data_dir: Path, source: parts.Source) -> None:
     """Add the images to a new cluster, and unpack the layers that the user does not have."""
     images = sorted(source.values(INDEX, Image), key=lambda each: each.has_owners)
-    (store := Store(data_dir / "images")).open()
+    store = Store(data_dir / "images")  # the caller has opened it
     try:
         for image in images:
             if image.has_owners and user_namespace.host_ids() != ON_HOST:

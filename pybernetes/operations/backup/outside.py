@@ -48,10 +48,9 @@ def host_ports(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
         text = service["metadata"].get("annotations", {}).get(published_ports.ANNOTATION, "")
         with suppress(ValueError):  # there is none
             found |= {each.host_port: f"published {user}" for each in published_ports.parse(text)}
-    is_shared = not (spec.privileged or spec.has_rootless_network)
     for pod in _pods(keys):
         for port in (port for each in pod["spec"]["containers"] for port in each.get("ports", ())):
-            if number := port.get("hostPort") or (is_shared and port["containerPort"]):
+            if number := port.get("hostPort"):
                 found[number] = "pod {}/{}".format(*name_of(pod))
     return [f"{port} ({found[port]})" for port in sorted(found)]
 

@@ -57,7 +57,7 @@ class LayerStore:
             for record in records(self.path / "images"):
                 if record.get("boot", "") is None:  # how earlier releases marked it as flushed
                     flushed.update(record["layers"])
-            self._hide_unlocked(self._names() - flushed)
+            self._hide_unlocked(self.names() - flushed)
             boot_file.write_bytes(boot.strip())
 
     @contextmanager
@@ -134,7 +134,7 @@ class LayerStore:
 
     def flush(self) -> None:
         """Flush all new layers to disk; this may be slow."""
-        new = {name: self._identity(name) for name in self._names() if not self._is_settled(name)}
+        new = {name: self._identity(name) for name in self.names() if not self._is_settled(name)}
         if new:
             sizes = {name: self.size_bytes(name) for name in new}
             folders.sync(self.path)
@@ -148,7 +148,7 @@ class LayerStore:
         """Return the size of each layer, and the layers that a cluster refers to."""
         with self.exclusive():
             referenced = self._referenced()
-        return {name: self.size_bytes(name) for name in self._names()}, referenced
+        return {name: self.size_bytes(name) for name in self.names()}, referenced
 
     def sweep(self, released: Collection[str] = (), *, keep_bytes: int = CACHE_BYTES_MAX) -> None:
         """Remove unfinished work, and layers that are unreferenced and unlocked; this may be slow.
@@ -164,7 +164,7 @@ class LayerStore:
             return unwanted | surplus_layers(cached, keep_bytes)
 
         with self.exclusive():  # new layers stay locked until they are recorded
-            self._hide_unlocked(choose(self._names() - self._referenced()))
+            self._hide_unlocked(choose(self.names() - self._referenced()))
         errors = []
         for path in _entries(self.path / "making"):
             if path.is_file():  # earlier releases staged records here
@@ -221,7 +221,8 @@ class LayerStore:
             return info.st_ino, info.st_ctime_ns
         return None
 
-    def _names(self) -> set[str]:
+    def names(self) -> set[str]:
+        """Return the names of all layers."""
         return {each.name for each in _entries(self.path / "layers")}
 
     def _marker(self, name: str) -> Path:
