@@ -19,6 +19,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
 
 from ..actions import Action, Create, Patch, RecordEvent, WriteEvents
+from ..nodes.node_lifecycle import is_ready
 from . import sources
 from .binding import reference
 
@@ -174,8 +175,7 @@ def _key(claim: PersistentVolumeClaim) -> str:
 
 def is_usable(node: Node) -> bool:
     """Whether a new volume may be placed on a node that no pod has selected."""
-    ready = any(each.type == "Ready" and each.status == "True" for each in node.status.conditions)
-    return ready and not node.spec.unschedulable
+    return is_ready(node) and not node.spec.unschedulable
 
 
 def may_offer_more(old: Node | None, new: Node) -> bool:
