@@ -100,6 +100,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 def new_name(deployment: Deployment) -> str:
     """Return the name of the ReplicaSet that a new template gets."""
     pod_hash = template_hash(deployment.spec.template, deployment.status.collision_count)
+    return _set_name(deployment, pod_hash)
+
+
+def _set_name(deployment: Deployment, pod_hash: str) -> str:
     return f"{deployment.metadata.name[: NAME_CHARACTERS_MAX - 1 - len(pod_hash)]}-{pod_hash}"
 
 
@@ -129,7 +133,7 @@ def _create_new(
 ) -> Generator[Action, None, tuple[Sets, progress.ProgressUpdate]]:
     """Create the ReplicaSet for the current template."""
     pod_hash = template_hash(deployment.spec.template, deployment.status.collision_count)
-    name = new_name(deployment)
+    name = _set_name(deployment, pod_hash)
     template = deployment.spec.template
     labels = with_hash_label(template.metadata.labels, pod_hash)
     selector = deployment.spec.selector or LabelSelector()
