@@ -180,11 +180,12 @@ def replicasets(draw: Draw) -> Theme:
     ]
 
 
-def deployments(draw: Draw) -> Theme:
-    def rolling(surge: int | str, unavailable: int | str) -> Json:
-        limits = {"maxSurge": surge, "maxUnavailable": unavailable}
-        return {"type": "RollingUpdate", "rollingUpdate": limits}
+def rolling(surge: int | str, unavailable: int | str) -> Json:
+    limits = {"maxSurge": surge, "maxUnavailable": unavailable}
+    return {"type": "RollingUpdate", "rollingUpdate": limits}
 
+
+def deployments(draw: Draw) -> Theme:
     recreate = {"type": "Recreate", "rollingUpdate": None}
     limits = ((0, 1), (1, 0), ("100%", 0), (0, "1%"), (2, "100%"), ("50%", "50%"), (1000, 1000))
     fields = {
@@ -246,10 +247,6 @@ def statefulsets(draw: Draw) -> Theme:
 
 
 def daemonsets(draw: Draw) -> Theme:
-    def rolling(surge: int | str, unavailable: int | str) -> Json:
-        limits = {"maxSurge": surge, "maxUnavailable": unavailable}
-        return {"type": "RollingUpdate", "rollingUpdate": limits}
-
     strategies = ({"type": "OnDelete"}, rolling(0, "100%"), rolling(2, 0), rolling("100%", 0))
     fields = {"updateStrategy": strategies, "revisionHistoryLimit": (0, 1)}
     setup, node_accidents = draw.nodes()
