@@ -1,22 +1,21 @@
 """Runs kube-apiserver on etcd, as the reference for the Pybernetes API server."""
 
-import os
-import shutil
 import subprocess
 
 from pybernetes.cluster.pki import issuer
 from tests.support.apiserver_process import ApiServerProcess
+from tests.support.requirements import kube_program
 from tests.support.waiting import until
 
 
 def program() -> str | None:
     """Return the path of kube-apiserver, or None if it is not installed."""
-    return shutil.which(os.environ.get("KUBE_APISERVER") or "kube-apiserver")
+    return kube_program("kube-apiserver")
 
 
 def controller_manager() -> str | None:
     """Return the path of kube-controller-manager, or None if it is not installed."""
-    return shutil.which(os.environ.get("KUBE_CONTROLLER_MANAGER") or "kube-controller-manager")
+    return kube_program("kube-controller-manager")
 
 
 def command(path: str, server: ApiServerProcess) -> list[str]:

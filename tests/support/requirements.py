@@ -41,6 +41,11 @@ class Requirement:
     required_in_ci: bool = True
 
 
+def kube_program(name: str) -> str | None:
+    """Return the path of kube-NAME, from $KUBE_NAME or the PATH; None if it is not installed."""
+    return shutil.which(os.environ.get(name.upper().replace("-", "_")) or name)
+
+
 def _output(*command: str) -> str | None:
     """Return a command's stdout, or None if the command is missing or fails."""
     if shutil.which(command[0]) is None:
@@ -155,19 +160,17 @@ REQUIREMENTS = {
     "tilt": Requirement(advice="install tilt", required_in_ci=False),
     "kube-apiserver": Requirement(
         advice="set KUBE_APISERVER to a kube-apiserver binary",
-        check=lambda: bool(shutil.which(os.environ.get("KUBE_APISERVER") or "kube-apiserver")),
+        check=lambda: bool(kube_program("kube-apiserver")),
         required_in_ci=False,
     ),
     "kube-controller-manager": Requirement(
         advice="set KUBE_CONTROLLER_MANAGER to a kube-controller-manager binary",
-        check=lambda: bool(
-            shutil.which(os.environ.get("KUBE_CONTROLLER_MANAGER") or "kube-controller-manager")
-        ),
+        check=lambda: bool(kube_program("kube-controller-manager")),
         required_in_ci=False,
     ),
     "kube-scheduler": Requirement(
         advice="set KUBE_SCHEDULER to a kube-scheduler binary",
-        check=lambda: bool(shutil.which(os.environ.get("KUBE_SCHEDULER") or "kube-scheduler")),
+        check=lambda: bool(kube_program("kube-scheduler")),
         required_in_ci=False,
     ),
 }
