@@ -1,6 +1,7 @@
 """Request metrics with Kubernetes' labels and bounded cardinality."""
 
 import asyncio
+import sys
 import time
 from typing import Any
 
@@ -146,21 +147,24 @@ def test_request_cancelled_before_its_response_is_not_counted() -> None:
     assert recorder.inflight["mutating"] == 0
 
 
-def test_counting_a_request_is_cheap() -> None:
+def test_counting_a_repeated_read_takes_few_calls() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     request: Any = FakeRequest("GET", POD)
-    rounds = 2_000
-    fastest_s = min(_measure_s(recorder, request, rounds) for _ in range(5)) / rounds
-    assert fastest_s < 15e-6  # about 2 us on an idle machine; the limit allows for a busy one
 
+    def calls() -> int:
+        events: list[str] = []
+        before = sys.getprofile()
+        sys.setprofile(lambda frame, event, argument: events.append(event))
+        try:
+            recording = recorder.begin(request)
+            recording.record_response(OK)
+            recording.end()
+        finally:
+            sys.setprofile(before)
+        return events.count("call")
 
-def _measure_s(recorder: Recorder, request: Any, rounds: int) -> float:
-    started = time.thread_time()
-    for _ in range(rounds):
-        recording = recorder.begin(request)
-        recording.record_response(OK)
-        recording.end()
-    return time.thread_time() - started
+    first, second = calls(), calls()
+    assert second <= 12 < first  # only the first parses the path
 
 
 def test_store_requests_are_counted_by_resource() -> None:
