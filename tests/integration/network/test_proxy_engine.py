@@ -11,15 +11,18 @@ import socket
 import struct
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import contextmanager
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import pytest
 
 from pybernetes.services.proxy.core.balancer import Balancer, Load
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Backend, Front, Route
-from pybernetes.services.proxy.relay.engine import Engine
+from pybernetes.services.proxy.relay.engine import BUFFER_BYTES, Engine
 from pybernetes.services.proxy.relay.listeners import Listeners
+from pybernetes.services.proxy.relay.pipes import PIPE_BYTES
 from pybernetes.services.proxy.relay.sockets import listening_socket
 from tests.support.waiting import eventually
 
@@ -241,25 +244,25 @@ async def test_full_duplex_transfer_loses_no_bytes(proxy: Proxy) -> None:
 
 
 async def test_stalled_reader_applies_backpressure_to_the_writer(proxy: Proxy) -> None:
-    buffered: list[int] = []
+    buffered: Future[int] = Future()
+    # Linux grows each buffer of both connections up to these limits, most of all under load.
+    limits = (Path(f"/proc/sys/net/ipv4/tcp_{each}mem").read_text().split()[-1] for each in "rw")
+    buffered_max = 2 * sum(map(int, limits)) + BUFFER_BYTES + PIPE_BYTES
 
     def handler(sock: socket.socket) -> None:
+        total = sock.send(b"x")
         sock.settimeout(0.5)
-        total = 0
-        try:
-            while True:
+        with suppress(TimeoutError):
+            while total <= buffered_max:
                 total += sock.send(b"x" * 65_536)
-        except TimeoutError:
-            buffered.append(total)
+        buffered.set_result(total)
 
     def scenario() -> None:
         with serving(proxy, handler), proxy.client() as client:
             assert client.recv(1) == b"x"
-            while not buffered:
-                threading.Event().wait(0.05)
-            assert buffered[0] < 32 << 20
+            assert buffered.result() <= buffered_max
             rest = len(read_all(client))
-        assert rest + 1 == buffered[0]
+        assert rest + 1 == buffered.result()
 
     await asyncio.to_thread(scenario)
 
