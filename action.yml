@@ -11,6 +11,9 @@ inputs:
   config:
     description: Path of a kind config file.
     default: ""
+  from:
+    description: Path of a file from `pybernetes save`. If not empty, the cluster is a copy of it.
+    default: ""
   kubeconfig:
     description: Kubeconfig to add the cluster to (default $KUBECONFIG or ~/.kube/config).
     default: ""
@@ -50,17 +53,24 @@ runs:
       env:
         INPUT_CLUSTER_NAME: ${{ inputs.cluster_name }}
         INPUT_CONFIG: ${{ inputs.config }}
+        INPUT_FROM: ${{ inputs.from }}
         INPUT_KUBECONFIG: ${{ inputs.kubeconfig }}
         INPUT_INSTALL_ONLY: ${{ inputs.install_only }}
         PYBERNETES_KIND_RUNTIME: ${{ inputs.runtime }}
       run: |
+        source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
+        refuse_with_from config= install_only=false
         case "$INPUT_INSTALL_ONLY" in
           true) exit 0 ;;
           false) ;;
           *) echo "install_only must be true or false" >&2; exit 1 ;;
         esac
-        kind create cluster --name="$INPUT_CLUSTER_NAME" --config="$INPUT_CONFIG" \
-          --kubeconfig="$INPUT_KUBECONFIG"
+        if [ -n "$INPUT_FROM" ]; then
+          start_copy env
+        else
+          kind create cluster --name="$INPUT_CLUSTER_NAME" --config="$INPUT_CONFIG" \
+            --kubeconfig="$INPUT_KUBECONFIG"
+        fi
         if [ -n "$INPUT_KUBECONFIG" ]; then
           echo "KUBECONFIG=$(realpath -- "$INPUT_KUBECONFIG")" >>"$GITHUB_ENV"
         fi

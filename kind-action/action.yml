@@ -47,6 +47,8 @@ inputs:
   cloud_provider:
     description: If true, Services of type LoadBalancer get an address. Here they always do.
     default: "false"
+  from:
+    description: Path of a file from `pybernetes save`. If not empty, the cluster is a copy of it.
 
 outputs:
   LOCAL_REGISTRY:

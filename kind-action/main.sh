@@ -10,11 +10,6 @@ PATH="$home/bin:$PATH"
 : "${INPUT_VERBOSITY:=0}" "${INPUT_KUBECTL_VERSION:=v1.35.0}" "${INPUT_REGISTRY_IMAGE:=registry:2}"
 : "${INPUT_REGISTRY_NAME:=kind-registry}" "${INPUT_REGISTRY_PORT:=5000}"
 
-fail() {
-    echo "::error::$*"
-    exit 1
-}
-
 check_switches() {
     local name
     for name in registry registry_enable_delete install_only ignore_failed_clean cloud_provider; do
@@ -55,9 +50,9 @@ install_once() {
     fail "Pybernetes needs Python 3.11 or newer, with venv. Add actions/setup-python before this step."
 }
 
-# The settings are in a script, so that they hold for every later caller of `kind`.
+# Sets `use_sudo`. The settings are in a script, so that they hold for every later caller of `kind`.
 install_kind() {
-    local use_sudo=false
+    use_sudo=false
     if [ "$EUID" != 0 ]; then
         if sudo -n true 2>/dev/null; then
             use_sudo=true
@@ -115,14 +110,28 @@ start_registry() {
     export "$variable=${!variable:+${!variable},}$address"
 }
 
+# Root gets the variables that `kind` gives it, and none of the job's secrets.
+with_sudo() {
+    local kept='(PYBERNETES|KIND|DOCKER|SSL_CERT)_\w+|(https?|no)_proxy|PYTHONPATH'
+    sudo -n --set-home --preserve-env="$(compgen -e | grep -ixE "$kept" | paste -sd,)" \
+        ${LD_LIBRARY_PATH:+"LD_LIBRARY_PATH=$LD_LIBRARY_PATH"} "$@"
+}
+
 create_cluster() {
-    kind create cluster --name="$INPUT_CLUSTER_NAME" --config="${INPUT_CONFIG:-}" \
-        --kubeconfig="${INPUT_KUBECONFIG:-}" --image="${INPUT_NODE_IMAGE:-}" \
-        --wait="$INPUT_WAIT" --verbosity="$INPUT_VERBOSITY" 2>&1 |
-        sed -u 's/^WARNING: /::warning::/; s/^ERROR: /::error::/'
+    if [ -z "${INPUT_FROM:-}" ]; then
+        kind create cluster --name="$INPUT_CLUSTER_NAME" --config="${INPUT_CONFIG:-}" \
+            --kubeconfig="${INPUT_KUBECONFIG:-}" --image="${INPUT_NODE_IMAGE:-}" \
+            --wait="$INPUT_WAIT" --verbosity="$INPUT_VERBOSITY" 2>&1 |
+            sed -u 's/^WARNING: /::warning::/; s/^ERROR: /::error::/'
+    elif [ "$use_sudo" = true ]; then
+        start_copy with_sudo
+    else
+        start_copy env
+    fi
     if [ "$INPUT_REGISTRY" = true ]; then # KEP-1755: how tools find a local registry
-        kubectl --kubeconfig="${INPUT_KUBECONFIG:-}" --namespace=kube-public \
-            create configmap local-registry-hosting \
+        local kubectl=(kubectl --kubeconfig="${INPUT_KUBECONFIG:-}" --namespace=kube-public)
+        "${kubectl[@]}" delete configmap local-registry-hosting --ignore-not-found # a copy's
+        "${kubectl[@]}" create configmap local-registry-hosting \
             --from-literal="localRegistryHosting.v1=host: \"$INPUT_REGISTRY_NAME:$INPUT_REGISTRY_PORT\""
     fi
     if [ "$INPUT_CLOUD_PROVIDER" = true ]; then
@@ -131,6 +140,7 @@ create_cluster() {
 }
 
 check_switches
+refuse_with_from config= node_image= version=v0.31.0 wait=60s verbosity=0 install_only=false
 choose_kubernetes
 install_once
 echo "$home/bin" >>"$GITHUB_PATH"

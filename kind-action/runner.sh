@@ -3,6 +3,11 @@
 
 home="$RUNNER_TEMP/pybernetes"
 
+fail() {
+    echo "::error::$*"
+    exit 1
+}
+
 # Arguments: a Python, and the repository's directory.
 install_pybernetes() {
     "$1" -m venv "$home/venv"
@@ -38,4 +43,24 @@ load_br_netfilter() {
     else
         echo "::warning::NetworkPolicies are not enforced. Fix: sudo modprobe br_netfilter"
     fi
+}
+
+# Arguments: NAME=DEFAULT of each input that has no effect on a copy.
+refuse_with_from() {
+    [ -n "${INPUT_FROM:-}" ] || return 0
+    local each name variable
+    for each; do
+        name=${each%%=*}
+        variable=INPUT_${name^^}
+        [ "${!variable:-}" = "${each#*=}" ] || fail "$name cannot be combined with from"
+    done
+}
+
+# Starts a copy under the name and context of a kind cluster. Argument: `env` or `with_sudo`.
+start_copy() {
+    local name="kind-${INPUT_CLUSTER_NAME:-kind}" flags=()
+    [ "${PYBERNETES_KIND_RUNTIME:-auto}" = auto ] || flags=(--runtime="$PYBERNETES_KIND_RUNTIME")
+    "$1" "$home/bin/pybernetes" up --from="$INPUT_FROM" --name="$name" --context="$name" \
+        --timeout=300 "${flags[@]}" || fail "Cannot start a copy of $INPUT_FROM."
+    "$home/bin/kind" export kubeconfig --name="${name#kind-}" --kubeconfig="${INPUT_KUBECONFIG:-}"
 }

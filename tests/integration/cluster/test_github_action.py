@@ -1,4 +1,4 @@
-"""The GitHub Action: linted, and its steps run as a runner would."""
+"""The GitHub Action and the pipelines of docs/ci.md: linted, and run as a runner would."""
 
 import os
 import re
@@ -7,6 +7,7 @@ import subprocess
 import sys
 import sysconfig
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
@@ -16,6 +17,8 @@ from tests.support.paths import ROOT
 
 ACTION = yaml.safe_load((ROOT / "action.yml").read_text())
 STEPS = ACTION["runs"]["steps"]
+EXAMPLES = dict(re.findall(r"(?s)```yaml\n# (\S+)\n(.*?)```", (ROOT / "docs/ci.md").read_text()))
+WORKFLOW = yaml.safe_load(EXAMPLES[".github/workflows/test.yml"])
 
 
 @pytest.mark.quick
@@ -40,20 +43,57 @@ def test_actionlint_accepts_the_action_and_our_workflows(tmp_path: Path) -> None
     (tmp_path / ".git").mkdir()
     shutil.copytree(ROOT / ".github", tmp_path / ".github")
     (tmp_path / ".github/workflows/test.yml").write_text(yaml.safe_dump(workflow))
+    example = EXAMPLES[".github/workflows/test.yml"].replace("OWNER/pybernetes@COMMIT", "./")
+    (tmp_path / ".github/workflows/example.yml").write_text(example)
     shutil.copytree(ROOT / "kind-action", tmp_path / "kind-action")
     shutil.copy(ROOT / "action.yml", tmp_path)
     result = subprocess.run(["actionlint"], cwd=tmp_path, capture_output=True, text=True)
     assert (result.returncode, result.stdout + result.stderr) == (0, "")
 
 
+def run_step(step: Any, overrides: dict[str, str], env: dict[str, str]) -> None:
+    inputs = {name: each["default"] for name, each in ACTION["inputs"].items()} | overrides
+    variables = step.get("env", {})
+    names = {key: re.findall(r"inputs\.(\w+)", value)[0] for key, value in variables.items()}
+    step_env = {key: inputs[name] for key, name in names.items()}
+    run_script(step["run"], {**env, "GITHUB_ACTION_PATH": str(ROOT), **step_env})
+
+
+def run_script(script: str, env: dict[str, str]) -> str:
+    shell = ("bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", script)
+    return run("env", f"--chdir={env['HOME']}", *shell, env=env)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("name", "value"), [("config", "kind.yaml"), ("install_only", "true")])
+def test_an_input_without_effect_on_a_copy_is_refused(
+    name: str, value: str, tmp_path: Path
+) -> None:
+    env = {**os.environ, "HOME": str(tmp_path), "RUNNER_TEMP": str(tmp_path)}
+    with pytest.raises(AssertionError, match=f"::error::{name} cannot be combined with from"):
+        run_step(STEPS[-1], {"from": "prepared.tar", name: value}, env)
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> dict[str, str]:
+    """The environment of a job in the project of docs/ci.md, which can be prepared only once."""
+    (tmp_path / "deploy").mkdir()
+    (prepare := tmp_path / "deploy/prepare.sh").write_text(
+        "#!/bin/sh\nmkdir once && kubectl create configmap prepared"
+    )
+    prepare.chmod(0o755)
+    env = {**os.environ, "HOME": str(tmp_path), "XDG_STATE_HOME": str(tmp_path)}
+    return env | {"KUBECONFIG": "", "PYBERNETES_DATA_DIR": str(tmp_path / "data")}
+
+
 @pytest.mark.needs("kubectl")
 @pytest.mark.timeout(300)
-def test_the_steps_install_the_package_and_create_a_cluster(tmp_path: Path) -> None:
-    overrides = {"kubeconfig": "my $(config)", "runtime": "process", "python": sys.executable}
-    inputs = {name: each["default"] for name, each in ACTION["inputs"].items()} | overrides
+def test_the_steps_install_the_package_create_a_cluster_and_then_a_copy(
+    project: dict[str, str], tmp_path: Path
+) -> None:
+    inputs = {"kubeconfig": "my $(config)", "runtime": "process", "python": sys.executable}
     files = {name: tmp_path / name for name in ("GITHUB_PATH", "GITHUB_ENV")}
-    env = {**os.environ, "HOME": str(tmp_path), "PYBERNETES_DATA_DIR": str(tmp_path / "data")}
-    env |= {"RUNNER_TEMP": str(tmp_path), "GITHUB_ACTION_PATH": str(ROOT)}
+    env = project | {"RUNNER_TEMP": str(tmp_path)}
     env |= {name: str(file) for name, file in files.items()}
     # No network: dependencies come from this environment. The last two pip settings are inverted.
     env |= {"PYTHONPATH": sysconfig.get_path("purelib"), "PIP_NO_INDEX": "1"}
@@ -61,15 +101,29 @@ def test_the_steps_install_the_package_and_create_a_cluster(tmp_path: Path) -> N
     env |= {"PIP_NO_BUILD_ISOLATION": "0", "PIP_NO_COMPILE": "0"}
     try:
         for step in STEPS:
-            variables = step.get("env", {})
-            names = {
-                key: re.findall(r"inputs\.(\w+)", value)[0] for key, value in variables.items()
-            }
-            step_env = {key: inputs[name] for key, name in names.items()}
-            script = ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]]
-            subprocess.run(script, cwd=tmp_path, env=env | step_env, check=True)
+            run_step(step, inputs, env)
             env["PATH"] = f"{files['GITHUB_PATH'].read_text().strip()}:{env['PATH']}"
         env |= dict(line.split("=", 1) for line in files["GITHUB_ENV"].read_text().splitlines())
         assert run("kubectl", "get", "nodes", "-o", "name", env=env) == "node/kind-control-plane\n"
+        (on_miss,) = (each for each in WORKFLOW["jobs"]["test"]["steps"] if "if" in each)
+        run_script(f"{on_miss['run']}kind delete cluster", env)
+        run_step(STEPS[-1], inputs | {"from": "prepared.tar", "cluster_name": "copy"}, env)
+        script = "kind get clusters; kubectl config current-context; kubectl get cm/prepared -oname"
+        assert run_script(script, env).split() == ["copy", "kind-copy", "configmap/prepared"]
     finally:
-        run(PYBERNETES, "kind", "delete", "cluster", "--name=kind", "--kubeconfig=none", env=env)
+        run(PYBERNETES, "kind", "delete", "clusters", "--all", "--kubeconfig=none", env=env)
+
+
+@pytest.mark.needs("kubectl")
+@pytest.mark.timeout(300)
+def test_the_gitlab_job_prepares_a_cluster_once(project: dict[str, str], tmp_path: Path) -> None:
+    job = yaml.safe_load(EXAMPLES[".gitlab-ci.yml"])["test"]
+    (tmp_path / "Makefile").write_text("test:\n\tkubectl get cm/prepared -oname >>results")
+    for number in "12":
+        env = project | {"CI_JOB_ID": number, "PATH": f"{PYBERNETES.parent}:{project['PATH']}"}
+        try:
+            run_script("\n".join([*job["script"], "exit"]), env)
+        finally:
+            run_script("\n".join(job["after_script"]), env)
+    assert (tmp_path / "results").read_text() == "configmap/prepared\n" * 2
+    assert [(tmp_path / each).is_file() for each in job["cache"]["paths"]] == [True]

@@ -32,6 +32,7 @@ mkdir /run/root
 echo "127.0.0.1 $HOSTNAME" >>/etc/hosts
 """
 ALLOW_SUDO = "echo 'nobody ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers"
+(SAVE_AS_ROOT,) = re.findall(r"```sh\n(sudo [^`]+)", (ROOT / "docs/ci.md").read_text())
 DOWNLOADS = """#!/bin/bash
 case ${!#} in
     https://dl.k8s.io/release/v1.35.0/*/kubectl) cat ~/kubectl ;;
@@ -83,6 +84,10 @@ class Runner:
         command = ("env", f"--chdir={self.home}", "node", DIRECTORY / ACTION["runs"][entry])
         return self.machine.attempt(*as_non_root(), *command, env=env, timeout_s=200)
 
+    def start_copy(self, **inputs: str) -> None:
+        result = self.action("main", **inputs, **{"from": "prepared.tar"})
+        assert result.returncode == 0, result.stdout + result.stderr
+
     def step(self, script: str) -> str:
         script = f"cd; PATH={self.lines('PATH')[-1]}:$PATH; {script}"
         return self.machine.run(*as_non_root(), "bash", "-ec", script, timeout_s=200)
@@ -104,6 +109,8 @@ def test_the_scripts_read_every_input_and_repeat_its_default() -> None:
     assert dict(re.findall(r"INPUT_(\w+):=([^}]+)", scripts)) == {
         name.upper(): value for name, value in DEFAULTS.items() if value not in ("", "false")
     }
+    (refused,) = re.findall(r"refuse_with_from (.+)", scripts)
+    assert dict(each.split("=") for each in refused.split()).items() <= DEFAULTS.items()
 
 
 @pytest.mark.needs("sudo", "busybox", "curl")
@@ -138,8 +145,14 @@ def test_with_sudo_the_cluster_runs_as_root_and_the_files_are_the_users(runner: 
     assert runner.step("find out new .kube ! -user nobody; command -v kubectl") == (
         f"{runner.home}/pybernetes/bin/kubectl\n"
     )
+    runner.step(SAVE_AS_ROOT)
     assert runner.action("post").returncode == 0
     assert runner.lines("docker.log")[-1] == "rm --force -- kind-registry"
+    runner.start_copy(registry="true")
+    for host in ("kind-registry", runner.machine.address):
+        assert "404 Not Found" in runner.machine.run(*curl, f"http://{host}/")
+    assert runner.step("find prepared.tar .kube ! -user nobody") == ""
+    assert runner.action("post").returncode == 0
     assert runner.step("kind get clusters; kind delete cluster; kind get clusters") == "kind\n"
 
 
@@ -152,6 +165,11 @@ def test_without_sudo_the_cluster_is_rootless_and_each_substitute_gets_a_warning
         assert f"::warning::{text}" in result.stdout
     assert runner.step("kubectl get nodes -ojsonpath={..kubeletVersion}") == "v1.31.0"
     assert runner.step("ls .pybernetes/clusters") == "kind-chart-testing\n"
+    runner.step("pybernetes save prepared.tar --name kind-chart-testing")
+    assert runner.action("post").returncode == 0
+    runner.start_copy(cluster_name="copy")
+    assert runner.step("kubectl get nodes -ojsonpath={..kubeletVersion}") == "v1.31.0"
+    assert runner.step("kind get clusters; kubectl config current-context") == "copy\nkind-copy\n"
     assert runner.action("post").returncode == 0
     assert runner.step("kind get clusters") == ""
 
@@ -162,6 +180,9 @@ def test_an_input_that_cannot_be_honoured_fails_the_job(runner: Runner) -> None:
         ({"version": "latest"}, "version must be a release of kind"),
         ({"kubectl_version": "v1.34.0"}, "has the wrong checksum"),
         ({"node_image": "kindest/node:v1.30.0"}, "kindest/node:v1.30.0 cannot be emulated"),
+        ({"from": "missing.tar"}, "Cannot start a copy of missing.tar"),
+        ({"from": "a.tar", "config": "kind.yaml"}, "config cannot be combined with from"),
+        ({"from": "a.tar", "version": "v0.30.0"}, "version cannot be combined with from"),
     ):
         result = runner.action("main", **inputs)
         assert (result.returncode, message in result.stdout.partition("::error::")[2]) == (1, True)
