@@ -206,6 +206,7 @@ bench-ratios: BENCH = $(BIN)/python tests/benchmarks/bench_
 bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, 25 minutes)
 	$(BENCH)cluster.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
+	$(BENCH)copies.py
 	$(BENCH)scale.py --nodes 5000 --pods 10000
 	$(BENCH)machines.py --only memory failover --kills 3
 	$(MAKE) bench-api
