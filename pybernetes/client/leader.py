@@ -27,6 +27,7 @@ from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
+from pybernetes.transport.ticks import until_tick_s
 
 from .objects import ObjectsClient
 
@@ -145,7 +146,7 @@ class Elected:
     async def _renew(self, term: asyncio.Timeout) -> None:
         started_s = _now_s()
         while True:
-            await asyncio.sleep(started_s + self._retry_s - _now_s())
+            await asyncio.sleep(until_tick_s(self._retry_s, after_s=started_s))
             started_s = _now_s()
             outcome = await self._try_acquire_or_renew()
             if term.expired():

@@ -18,6 +18,7 @@ from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation
 from pybernetes.transport.tasks import TaskGroup, leaves
+from pybernetes.transport.ticks import until_tick_s
 
 from . import config as configuration
 from . import crashes, logs
@@ -139,7 +140,7 @@ async def _abort_start(stop: asyncio.Event) -> None:
 
 def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:
     activation.notify(activation.ALIVE)
-    loop.call_later(HEARTBEAT_S, _send_heartbeats, loop)
+    loop.call_later(until_tick_s(HEARTBEAT_S), _send_heartbeats, loop)
 
 
 def _with_gc_tuning(start: Start[C]) -> Start[C]:

@@ -11,6 +11,7 @@ from pybernetes.formats.pem import certificates_in
 from pybernetes.linux.memory_files import path_to
 
 from .log import get_logger
+from .ticks import until_tick_s
 
 CHECK_S: Final = 1.0
 """The polling interval for a changed bundle; new connections also trigger a check."""
@@ -83,10 +84,13 @@ class _Poller:
         self._version = version
         self.followers: dict[Callable[[], None], object] = {}
         """The last version delivered to each follower."""
-        self.timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
+        self.timer = self._schedule()
+
+    def _schedule(self) -> asyncio.TimerHandle:
+        return asyncio.get_running_loop().call_later(until_tick_s(CHECK_S), self._check)
 
     def _check(self) -> None:
-        self.timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
+        self.timer = self._schedule()
         version = self._version()
         for on_change in list(self.followers):
             if self.followers.get(on_change, version) != version:

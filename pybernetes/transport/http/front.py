@@ -23,6 +23,7 @@ from ..listener import listen as listen_on
 from ..log import get_logger
 from ..peer import Check, peer_of
 from ..relay import Relay, RelayedConnection
+from ..ticks import until_tick_s
 from . import eager
 from .http1 import Http1Connection
 from .limits import HttpLimits
@@ -162,7 +163,7 @@ class Front:
         loop = asyncio.get_running_loop()
         while True:
             await self._is_used.wait()
-            await asyncio.sleep(self.limits.sweep_s)
+            await asyncio.sleep(until_tick_s(self.limits.sweep_s))
             self._update_date_header()
             now = loop.time()
             for connection in list(self._http1):
