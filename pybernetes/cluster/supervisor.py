@@ -152,7 +152,8 @@ class Supervisor:
         if time.monotonic() >= self._check_due_s:
             self._check_due_s = time.monotonic() + CHECK_INTERVAL_S
             self._check_liveness()
-        self._publish()
+        if self._watchers:
+            self._publish()
 
     def _poll_backups(self) -> None:
         if self._backups is None and self._spec.backup_to:
@@ -413,10 +414,11 @@ class Supervisor:
         with suppress(BlockingIOError):
             watcher, _address = self._control.accept()
             watcher.setblocking(False)
+            self._publish()
             self._watchers.append(watcher)
             # Watchers send nothing: one that is readable has disconnected.
             self._selector.register(watcher, selectors.EVENT_READ, self._drop)
-            self._send_status(watcher, self._processes.encode())
+            self._send_status(watcher, self._published)
 
     def _publish(self) -> None:
         status = self._processes.encode()

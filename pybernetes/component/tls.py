@@ -3,6 +3,7 @@
 A certificate, key or CA bundle that is replaced on disk is used from the next connection on.
 """
 
+import os
 import ssl
 from collections.abc import Callable, Hashable
 from functools import lru_cache
@@ -11,7 +12,7 @@ from typing import Any
 
 import grpc
 
-from pybernetes.transport.ca_bundles import ca_bundle, trust
+from pybernetes.transport.ca_bundles import CaBundle, ca_bundle, trust
 from pybernetes.transport.client_certificates import ClientCertVerifier
 from pybernetes.transport.key_pairs import KeyPair, ReloadingContext
 
@@ -124,11 +125,23 @@ def _shared(create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles) -> ss
 
     An added CA is no change: contexts load it themselves, and connections can stay open.
     """
+    directories = {os.path.dirname(each) or "." for each in (files.ca, files.cert, files.key)}
+    try:
+        found = frozenset((x.st_dev, x.st_ino, x.st_ctime_ns) for x in map(os.stat, directories))
+    except OSError:  # their last contents remain in use
+        files, pair, bundle = _resolved.__wrapped__(files, None)
+    else:
+        files, pair, bundle = _resolved(files, found)
+    return _by_content(create, files)((pair.newest(), bundle.removals()))
+
+
+@lru_cache(maxsize=100)
+def _resolved(files: TlsFiles, _directories: Hashable) -> tuple[TlsFiles, KeyPair, CaBundle]:
+    """Follow the links to the files' directories. Cached, since every client checks each second."""
     paths = (files.ca, files.cert, files.key)
     real = {directory: directory.resolve() for directory in {each.parent for each in paths}}
     files = TlsFiles(*(real[each.parent] / each.name for each in paths))
-    content = key_pair(files.cert, files.key).newest(), ca_bundle(files.ca).removals()
-    return _by_content(create, files)(content)
+    return files, key_pair(files.cert, files.key), ca_bundle(files.ca)
 
 
 @lru_cache(maxsize=300)

@@ -1,9 +1,10 @@
 """Shared TLS contexts."""
 
+import shutil
 import weakref
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.component.tls import rpc_client_ssl_context
+from pybernetes.component.tls import TlsFiles, rpc_client_ssl_context
 
 
 def test_a_renewed_certificate_replaces_the_shared_context(tmp_path):
@@ -15,3 +16,18 @@ def test_a_renewed_certificate_replaces_the_shared_context(tmp_path):
     issue(ca, "own", (), ("127.0.0.1",), tmp_path)
     assert rpc_client_ssl_context(files) is not first()
     assert first() is None
+
+
+def test_a_link_to_the_directory_is_followed_after_it_changes(tmp_path):
+    link, contexts = tmp_path / "current", []
+    for name in "ab":
+        (directory := tmp_path / name).mkdir()
+        files = issue(make_ca(directory), "own", (), ("127.0.0.1",), directory)
+        link.unlink(missing_ok=True)
+        link.symlink_to(directory)
+        linked = TlsFiles(*(link / each.name for each in (files.ca, files.cert, files.key)))
+        contexts.append(rpc_client_ssl_context(linked))
+        assert contexts[-1] is rpc_client_ssl_context(files)
+    assert contexts[0] is not contexts[1]
+    shutil.rmtree(directory)
+    assert rpc_client_ssl_context(linked) is contexts[1]
