@@ -2,13 +2,18 @@
 
 import asyncio
 
+from pybernetes.transport.ticks import until_tick_s
+
 from ..core.command import Compact, LeaseExpire, LeaseRestart
-from ..core.compaction import Compaction
+from ..core.compaction import Compaction, KeepAll
 from ..core.errors import StoreError
 from ..keyspace.store import Store
 
 ROUND_S = 0.5
 """Interval of the leader's tasks, which bounds how late a lease expires."""
+
+REST_S = 1.0
+"""The interval while no lease expires that soon; less than the shortest TTL of a new one."""
 
 EXPIRE_MAX = 500
 """Maximum leases expired by one command, which deletes all their keys at once."""
@@ -23,9 +28,9 @@ class LeaderTasks:
         self._lease_restart_term = 0
 
     async def run(self) -> None:
-        """Run the tasks every ROUND_S, until cancelled."""
+        """Run the tasks periodically, until cancelled."""
         while True:
-            await asyncio.sleep(ROUND_S)
+            await asyncio.sleep(until_tick_s(REST_S if self._is_at_rest() else ROUND_S))
             node, mvcc = self._store.node, self._store.machine.state.mvcc
             self._compaction.observe(node.now_ms() / 1_000, mvcc.revision)
             if node.engine.may_read:
@@ -33,6 +38,14 @@ class LeaderTasks:
                     await self._round()
                 except StoreError:
                     continue  # no longer the leader, or overloaded: retry in the next round
+
+    def _is_at_rest(self) -> bool:
+        node, leases = self._store.node, self._store.machine.state.leases
+        return (
+            isinstance(self._compaction, KeepAll)
+            and self._lease_restart_term == node.engine.term
+            and not leases.due(node.now_ms() + int(REST_S * 1_000), 1)
+        )
 
     async def _round(self) -> None:
         node, state = self._store.node, self._store.machine.state

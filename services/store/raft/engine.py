@@ -82,6 +82,11 @@ class Engine(Library):
                 self._reset_election_timer(is_due=self.is_alone)
 
     @property
+    def has_peers(self) -> bool:
+        """Whether the cluster has another member, which may be a learner."""
+        return bool(self._peers)
+
+    @property
     def has_followers(self) -> bool:
         """Whether this member is the leader and replicates to at least one follower."""
         return bool(self._pipelined)

@@ -12,11 +12,13 @@ of a later term is applied here, since the old leader's entry can no longer comm
 import asyncio
 import random
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
 from pybernetes.component.clock import Clock
+from pybernetes.transport.ticks import until_tick_s
 
 from ..core.errors import (
     LearnerNotReady,
@@ -30,6 +32,7 @@ from ..core.errors import (
 from .engine import Engine
 from .host import Machine, Peers, Snapshots
 from .journal import Entry, Journal
+from .leader_changes import LeaderChanges
 from .membership import CHANGE, Batch, Membership, decode
 from .messages import (
     Message,
@@ -71,6 +74,9 @@ TRANSFER_S = 3.0
 EXPIRE_S = 0.25
 """Interval of deadline checks."""
 
+REST_S = 4.0
+"""Their interval in a cluster of one member while nothing is pending; less than any timeout."""
+
 LEADERLESS_S = 3.0
 """The time without a leader that counts as leader loss; long enough for two failed elections."""
 
@@ -107,6 +113,7 @@ class Node(Generic[Outcome]):
         self.removal_confirmed = asyncio.Event()
         self._members = machine.members()
         self._changes_queued: list[tuple[str, int, bytes]] = []
+        self._change_queued = asyncio.Event()
         self._peers = peers
         self._journal = journal
         self._machine = machine
@@ -125,7 +132,7 @@ class Node(Generic[Outcome]):
         self._leader_changed = asyncio.Event()
         self._leader_gone = asyncio.Event()
         self._applied_term = 0
-        self._leader_waiters: dict[asyncio.Future[bool], None] = {}
+        self._new_leader = LeaderChanges(clock)
         journal.on_synced = self._on_synced
         self._work.set()  # the log may hold a persisted commit index
 
@@ -171,12 +178,24 @@ class Node(Generic[Outcome]):
     async def run_clock(self) -> None:
         """Tick the engine and expire deadlines, until cancelled."""
         while True:
-            await asyncio.sleep(min(self.engine.tick(), EXPIRE_S))
+            due_s = self.engine.tick()
+            if self._is_at_rest():
+                self._change_queued.clear()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(until_tick_s(REST_S)):
+                        await self._change_queued.wait()
+            else:
+                await asyncio.sleep(min(due_s, EXPIRE_S))
             now_s = self._clock.monotonic_s()
             self._expire(now_s)
             self._reads.tick(now_s)
             if self._queue or self._changes_queued:
                 self._work.set()  # a leadership transfer may have timed out
+
+    def _is_at_rest(self) -> bool:
+        """Whether no timer runs: no peer needs heartbeats, and no request has a deadline."""
+        is_waited_for = self._pending or self._changes_queued or self._reads.pending
+        return self.engine.is_leader and not (self.engine.has_peers or is_waited_for)
 
     # Proposals.
 
@@ -189,11 +208,11 @@ class Node(Generic[Outcome]):
         change, which waits for earlier ones. Raises NoLeader or TooManyRequests if the command will
         never be applied, and TimedOut if that is unknown.
         """
-        if len(self._pending) + len(self._leader_waiters) >= QUEUE_MAX:
+        if len(self._pending) + len(self._new_leader) >= QUEUE_MAX:
             raise TooManyRequests
         deadline_s = self._clock.monotonic_s() + PROPOSE_S
         while not leader_only or self.engine.is_leader:
-            if self.engine.leader is None and not await self._wait_for_leader_change(deadline_s):
+            if self.engine.leader is None and not await self._new_leader.wait(deadline_s):
                 raise NoLeader
             self._sequence += 1  # new on each attempt, so that a late rejection is ignored
             sequence = self._sequence
@@ -209,7 +228,7 @@ class Node(Generic[Outcome]):
             if leader_only:
                 break
             now_s = self._clock.monotonic_s()
-            await self._wait_for_leader_change(min(deadline_s, now_s + RETRY_S))
+            await self._new_leader.wait(min(deadline_s, now_s + RETRY_S))
             if now_s >= deadline_s:
                 break
         raise NoLeader
@@ -237,19 +256,6 @@ class Node(Generic[Outcome]):
             except TimeoutError:
                 return
 
-    async def _wait_for_leader_change(self, deadline_s: float) -> bool:
-        """Wait for a new leader; return False if the deadline passes first."""
-        loop = asyncio.get_running_loop()
-        change: asyncio.Future[bool] = loop.create_future()
-        self._leader_waiters[change] = None
-        remaining_s = deadline_s - self._clock.monotonic_s()
-        timer = loop.call_later(max(0.0, remaining_s), _time_out, change)
-        try:
-            return await change
-        finally:
-            timer.cancel()
-            del self._leader_waiters[change]
-
     def _submit(self, sequence: int, command: bytes, is_change: bool) -> None:
         """Queue a proposal if this member is the leader, else forward it."""
         if self.engine.is_leader:
@@ -273,6 +279,7 @@ class Node(Generic[Outcome]):
                 self._peers.send(origin, Refused(sequence, is_overload=False))
         elif refusal is None:
             self._changes_queued.append((origin, sequence, command))
+            self._change_queued.set()
             self._work.set()
         elif origin == self.name:
             self._pending[sequence][0].set_exception(refusal)
@@ -405,7 +412,7 @@ class Node(Generic[Outcome]):
         self.engine.transfer(peer)
         deadline_s = self._clock.monotonic_s() + TRANSFER_S
         while self.engine.leader != peer:
-            if not await self._wait_for_leader_change(deadline_s):
+            if not await self._new_leader.wait(deadline_s):
                 raise TransferTimedOut
 
     def read_barrier(self) -> Coroutine[Any, Any, None]:
@@ -437,9 +444,7 @@ class Node(Generic[Outcome]):
             self._leader_gone.set()
         else:
             self.leader_changes += 1
-            for change in self._leader_waiters:
-                if not change.done():
-                    change.set_result(True)
+            self._new_leader.announce()
         self._work.set()
 
     def on_round(self, round: int) -> None:
@@ -490,8 +495,3 @@ class Node(Generic[Outcome]):
                 self.snapshots.on_message(peer, message)
             case _:
                 self.engine.on_message(peer, message)
-
-
-def _time_out(change: "asyncio.Future[bool]") -> None:
-    if not change.done():
-        change.set_result(False)

@@ -20,6 +20,7 @@ from pybernetes.transport.listener import Listener as Socket
 from pybernetes.transport.listener import listen as listen_on
 from pybernetes.transport.tasks import TaskGroup
 from pybernetes.transport.tcp import end_when_unacknowledged
+from pybernetes.transport.ticks import until_tick_s
 
 from ..core.members import Member, address
 from . import messages
@@ -183,7 +184,7 @@ class Peers:
         """
         assert self._listener is not None
         while True:
-            await asyncio.sleep(MEMBERS_POLL_S)
+            await asyncio.sleep(until_tick_s(MEMBERS_POLL_S))
             if asyncio.get_running_loop().time() - self._raft_traffic_s < MEMBERS_POLL_S:
                 continue
             for writer in self._writers.values():

@@ -57,6 +57,11 @@ class Reads:
         self._awaiting_apply: list[tuple[int, list[Waiter]]] = []
         self._count = 0
 
+    @property
+    def pending(self) -> int:
+        """The number of reads that wait at the barrier."""
+        return len(self._deadlines)
+
     def take_count(self) -> int:
         """Return the number of reads since the last call."""
         reads, self._count = self._count, 0

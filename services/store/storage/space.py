@@ -8,6 +8,7 @@ the other half is for elections. The reserve is refilled as soon as the disk has
 import asyncio
 import os
 from collections.abc import Callable
+from functools import partial
 from itertools import count
 from pathlib import Path
 from threading import Lock
@@ -59,6 +60,7 @@ class Reserve(Space):
         self._fd = os.open(directory / FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         self._bytes = os.fstat(self._fd).st_size
         self._lock = Lock()  # the log is written in a thread
+        self._on_release: Callable[[], object] = lambda: None
         self._refill()
 
     def close(self) -> None:
@@ -86,6 +88,7 @@ class Reserve(Space):
                 return False
             self._bytes = max(0, self._bytes - STEP_BYTES)
             os.ftruncate(self._fd, self._bytes)
+        self._on_release()
         return True
 
     async def run(self, on_full: Callable[[], None]) -> None:
@@ -93,8 +96,10 @@ class Reserve(Space):
 
         `on_full` is called when the disk fills up, and from time to time while nothing fits.
         """
-        was_full = False
+        was_full, released = False, asyncio.Event()
+        self._on_release = partial(asyncio.get_running_loop().call_soon_threadsafe, released.set)
         for iteration in count():
+            released.clear()
             self._refill()
             if self.is_full and not was_full:
                 log.error("the disk is full: writes are refused until there is space")
@@ -104,6 +109,8 @@ class Reserve(Space):
             elif was_full and not self.is_full:
                 log.info("the disk has space again")
             was_full = self.is_full
+            if not was_full:
+                await released.wait()
             await asyncio.sleep(CHECK_S)
 
     def _refill(self) -> None:
