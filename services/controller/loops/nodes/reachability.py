@@ -3,6 +3,7 @@
 import asyncio
 from datetime import datetime
 
+from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
@@ -15,11 +16,17 @@ from ..parts import ControllerContext, Loop
 LATE_S = 1.0
 """The probe delay that indicates a stall of the API server, the store or this process."""
 
+RENEWAL_WAIT_S = 0.1
+"""How long a probe waits for a Lease renewal that is due at the same time, and would replace it."""
+
 log = get_logger("node-lifecycle")
 
 
 class Reachability:
-    """Probes the API server to learn since when it has been responding without a gap."""
+    """Learns since when the API server has been responding without a gap.
+
+    Each renewal of a node's Lease shows that it responds, so it is probed only between them.
+    """
 
     def __init__(self, context: ControllerContext, config: Config) -> None:
         self._client = context.client
@@ -28,6 +35,8 @@ class Reachability:
         self._since = context.clock.now()
         self._responded_s = float("-inf")
         self._responded_at = self._since
+        self._probe_due_s = 0.0
+        context.caches.leases.add_handler(self._lease_changed)
 
     def since(self) -> datetime:
         """Return when the last gap ended; during a gap, the current time."""
@@ -40,16 +49,31 @@ class Reachability:
         return max(elapsed_s, shown_s) > self._period_s + LATE_S
 
     async def run(self) -> None:
-        """Probe every period until cancelled."""
+        """Probe in every period without a renewal, until cancelled."""
+        loop = asyncio.get_running_loop()
+        self._responded_s = float("-inf")  # a new leader begins with a full grace period
         while True:
-            if not await self._responds():
-                self._responded_s = float("-inf")
+            if await self._responds():
+                self._record_response()
             else:
-                if self._is_overdue():
-                    self._since = self._clock.now()
-                    log.debug("API server is reachable again: restarting node grace periods")
-                self._responded_s, self._responded_at = self._clock.monotonic_s(), self._clock.now()
-            await asyncio.sleep(self._period_s)
+                self._responded_s = float("-inf")
+            self._probe_due_s = max(self._probe_due_s, loop.time() + self._period_s)
+            awaited_s = 0.0
+            while awaited_s < self._probe_due_s:
+                awaited_s = self._probe_due_s
+                await asyncio.sleep(awaited_s - loop.time())
+
+    def _lease_changed(self, old: Lease | None, new: Lease | None) -> None:
+        if old is not None and new is not None:
+            self._record_response()
+            now_s = asyncio.get_running_loop().time()
+            self._probe_due_s = now_s + self._period_s + RENEWAL_WAIT_S
+
+    def _record_response(self) -> None:
+        if self._is_overdue():
+            self._since = self._clock.now()
+            log.debug("API server is reachable again: restarting node grace periods")
+        self._responded_s, self._responded_at = self._clock.monotonic_s(), self._clock.now()
 
     async def _responds(self) -> bool:
         try:

@@ -65,6 +65,20 @@ def test_a_node_whose_lease_is_deleted_becomes_unreachable(monitored):
     assert effects(monitored, "a") == ["NoSchedule"]
 
 
+def test_renewals_replace_the_probes_of_the_api_server_and_delay_no_verdict(start):
+    cluster = start("node-lifecycle", "taint-eviction", node_monitor_grace_s=8)
+    cluster.put(Node, "a", status=ready())
+    for _ in range(30):
+        spec = {"renewTime": f"{cluster.clock.now():%FT%T.%fZ}", "leaseDurationSeconds": 8}
+        cluster.put(Lease, "a", namespace="kube-node-lease", spec=spec)
+        cluster.wait(2)
+    assert cluster.api.objects.calls.count(("Get", "nodes", "any")) <= 4  # at the start
+    cluster.wait(5.9)
+    assert effects(cluster, "a") == []
+    cluster.wait(0.5)
+    assert effects(cluster, "a") == ["NoSchedule"]
+
+
 def test_a_stale_lease_cache_makes_no_node_unreachable(monitored):
     monitored.delay(Lease, 1_000)
     renew(monitored, "a", "b", times=10)

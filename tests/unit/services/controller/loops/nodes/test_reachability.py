@@ -1,9 +1,12 @@
 """A control plane stall does not count as missed node heartbeats."""
 
 import asyncio
+import random
 from datetime import timedelta
 from types import SimpleNamespace
 
+from pybernetes.api.coordination_v1 import Lease
+from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.rpc.channel import dial
@@ -22,7 +25,9 @@ async def test_process_pause_counts_as_an_outage_before_the_next_probe_returns()
                 clock.advance(0.001)
 
     async with FakeObjects() as api, dial(api.target, None) as channel:
-        parts = SimpleNamespace(client=ObjectsClient(channel, field_manager="test"), clock=clock)
+        client = ObjectsClient(channel, field_manager="test")
+        caches = SimpleNamespace(leases=Informer(client, Lease, rng=random.Random(0)))
+        parts = SimpleNamespace(client=client, clock=clock, caches=caches)
         reachability = Reachability(parts, Config(node_monitor_period_s=0.01))
         probing = asyncio.create_task(reachability.run())
         await until_reachable()
