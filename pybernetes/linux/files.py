@@ -1,4 +1,4 @@
-"""Replacing a file atomically, and naming a Unix socket with a long path."""
+"""Replacing a file atomically, polling a kernel file, and naming a Unix socket with a long path."""
 
 import os
 from collections.abc import Iterator
@@ -21,6 +21,12 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600, *, fsync: bool =
         partial.rename(path)
     finally:
         partial.unlink(missing_ok=True)
+
+
+def read_kernel_file(path: Path) -> str:
+    """Read a file of /proc or /sys, in fewer system calls than `Path.read_text`. Raises OSError."""
+    with open(path, "rb", buffering=0) as file:
+        return file.readall().decode()
 
 
 def sync_directory(path: Path) -> None:

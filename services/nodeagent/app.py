@@ -121,7 +121,7 @@ async def start(
         host_ports.fixed = extension.host_ports
         tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    _connect(heartbeat, manager, devices, gate, tokens, annotations, freezer)
+    _connect(heartbeat, manager, actions, gate, tokens, annotations, informers)
     tasks.create_task(evictions.run(), name="evictions")
     _keep(tasks, "cgroups", partial(groups.run, manager.pods))
     tasks.create_task(heartbeat.run(), name="heartbeat")
@@ -166,19 +166,24 @@ def _with_simulator(
 def _connect(
     heartbeat: Heartbeat,
     manager: PodManager,
-    devices: PodDevices,
+    actions: PodActions,
     gate: PolicyGate,
     tokens: Tokens,
     annotations: dict[str, str | None],
-    freezer: Freezer,
+    informers: Informers,
 ) -> None:
     def refresh_tokens(node: Node) -> None:
         for uid in tokens.follow(node, manager.running):
             manager.on_dependency_change(uid)
 
+    name, devices = heartbeat.node_ref.metadata.name, actions.devices
+    own_node = informers.of(Node, field_selector=f"metadata.name={name}")
+    heartbeat.watched_node = partial(own_node.get, "", name)
+    heartbeat.has_csi_drivers = actions.volumes.drivers.has_any
     heartbeat.on_node, tokens.on_refreshed = refresh_tokens, heartbeat.poke
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
-    heartbeat.on_registered, freezer.pods = manager.resync_static, manager.pods
+    heartbeat.on_registered = manager.resync_static
+    actions.prober.freezer.pods = manager.pods
     heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
 
 

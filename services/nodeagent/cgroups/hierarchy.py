@@ -7,11 +7,12 @@ import errno
 import os
 import signal
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
+from pybernetes.linux.files import read_kernel_file
 from pybernetes.linux.pids import read_proc_file
 from pybernetes.primitives.dataclass import dataclass
 
@@ -82,8 +83,11 @@ class Hierarchy(Protocol):
         """Return whether a cgroup or any of its descendants has processes."""
         ...
 
-    def usage(self, group: str) -> Usage | None:
-        """Return a cgroup's resource usage, or None if it does not exist."""
+    def usage(self, group: str, only: Container[str] = ()) -> Usage | None:
+        """Return a cgroup's resource usage, or None if it does not exist.
+
+        If `only` names files, the values of the others are zero.
+        """
         ...
 
     def stalls(self, group: str) -> Stalls:
@@ -171,9 +175,9 @@ class V2:
     def has_processes(self, group: str) -> bool:
         return _has_processes(_cgroup_dir(self._mount, group))
 
-    def usage(self, group: str) -> Usage | None:
+    def usage(self, group: str, only: Container[str] = ()) -> Usage | None:
         path = _cgroup_dir(self._mount, group)
-        contents = {name: _read(path / name) for name in READ_V2}
+        contents = {name: _read(path / name) for name in READ_V2 if not only or name in only}
         return usage_v2(contents) if any(contents.values()) else None
 
     def stalls(self, group: str) -> Stalls:
@@ -234,11 +238,11 @@ class V1:
     def has_processes(self, group: str) -> bool:
         return any(_has_processes(_cgroup_dir(mount, group)) for mount in self._distinct())
 
-    def usage(self, group: str) -> Usage | None:
+    def usage(self, group: str, only: Container[str] = ()) -> Usage | None:
         contents = {
             name: _read(_cgroup_dir(self._mounts[controller], group) / name)
             for controller, name in READ_V1
-            if controller in self._mounts
+            if controller in self._mounts and (not only or name in only)
         }
         return usage_v1(contents, TICKS_PER_S) if any(contents.values()) else None
 
@@ -312,7 +316,7 @@ def _write(path: Path, setting: Setting) -> None:
 
 def _read(path: Path) -> str:
     try:
-        return path.read_text()
+        return read_kernel_file(path)
     except (FileNotFoundError, NotADirectoryError):
         return ""
     except OSError as error:

@@ -7,7 +7,7 @@ import asyncio
 import errno
 import hashlib
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -18,6 +18,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
 from pybernetes.contracts import node_size
 from pybernetes.machinery import host_restrictions
+from pybernetes.transport.ticks import until_tick_s
 
 from ..config import Config
 from ..core.node.report import memory_of
@@ -25,7 +26,7 @@ from ..core.node.settings import Settings
 from ..core.pods.admission import is_terminal
 from ..core.pods.observed import ContainerRun, Limits
 from ..core.resources.allocatable import reserved
-from ..core.resources.files import Usage
+from ..core.resources.files import TOTALS, Usage
 from ..core.resources.groups import (
     BEST_EFFORT,
     BURSTABLE,
@@ -256,16 +257,14 @@ class PodGroups:
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
         """Keep the cgroups of the QoS classes and of all pods up to date until cancelled."""
         while not self.disabled_reason and self._hierarchy is not None:
-            await in_thread(self._sync_all, [each for each in pods() if not is_terminal(each)])
+            active = [each for each in pods() if not is_terminal(each)]
+            versions = {each.metadata.uid: each.metadata.generation for each in active}
+            if versions != self._synced:
+                await in_thread(self._update_qos_shares, active)
+                self._synced = versions
             if self._pending:
                 await in_thread(self._apply_pending)
-            await asyncio.sleep(SYNC_INTERVAL_S)
-
-    def _sync_all(self, pods: Sequence[Pod]) -> None:
-        versions = {each.metadata.uid: each.metadata.generation for each in pods}
-        if versions != self._synced:
-            self._update_qos_shares(pods)
-            self._synced = versions
+            await asyncio.sleep(until_tick_s(SYNC_INTERVAL_S))
 
     def _update_qos_shares(self, pods: Iterable[Pod]) -> None:
         """Update the CPU shares of the QoS class cgroups for the current pods."""
@@ -323,8 +322,8 @@ class PodGroups:
         return self._hierarchy.usage(f"{self._root}/{pod_path(pod)}")
 
     def usage_of_all(self) -> Usage | None:
-        """Return the total resource usage of all pods, or None if unavailable."""
-        return self._hierarchy.usage(f"{self._root}/{PODS}") if self._hierarchy else None
+        """Return the CPU time and the memory of all pods together, or None if unavailable."""
+        return self._hierarchy.usage(f"{self._root}/{PODS}", TOTALS) if self._hierarchy else None
 
 
 def open_groups(config: Config, settings: Settings) -> PodGroups:

@@ -15,6 +15,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.rules.pod_resources import amounts
+from pybernetes.transport.ticks import until_tick_s
 
 from ..boundaries import contained
 from ..config import Config
@@ -102,7 +103,7 @@ class Evictions:
             if evicted:
                 await self._wait_for_termination(evicted)
             else:
-                await asyncio.sleep(CHECK_INTERVAL_S)
+                await asyncio.sleep(until_tick_s(CHECK_INTERVAL_S))
 
     async def _synchronize(self) -> Sequence[PodWorker]:
         """Run one eviction cycle; return the workers of the pods being evicted."""

@@ -2,6 +2,7 @@
 
 The Lease is renewed on every heartbeat. The Node's status is written when it changes, when another
 client has changed it (the node lifecycle controller, after missed heartbeats), and once a minute.
+While nothing changes, most heartbeats neither read the Node nor measure the machine.
 Source: kubelet, pkg/kubelet/kubelet_node_status.go.
 """
 
@@ -28,6 +29,7 @@ from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation
+from pybernetes.transport.ticks import until_tick_s
 
 from ..boundaries import BUGS, contained
 from ..config import Config
@@ -46,6 +48,11 @@ from .host_ports import HostPorts
 LEASE_NAMESPACE = "kube-node-lease"
 LEASE_BEATS = 4
 """The Lease duration in heartbeat intervals. Source: kubelet, 40 s for a 10 s interval."""
+CHECK_INTERVAL_S: Final = 7.0
+"""After this long a heartbeat measures the machine again, even if nothing is known to have changed.
+
+The kubelet does so every 10 s.
+"""
 RETRY_S = 0.5
 """Retry delay after a failed heartbeat; short, to recover quickly from an outage."""
 IMAGES_TTL_S: Final = 30.0
@@ -64,6 +71,15 @@ class _LastReport:
     revision: int = 0
     desired: Json | None = None
     stored: NodeStatus | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Check:
+    """A heartbeat that has checked the Node, and what it was based on."""
+
+    node: Node
+    inputs: object
+    at_s: float
 
 
 @dataclass(slots=True)
@@ -107,6 +123,10 @@ class Heartbeat:
         """Returns capacity and allocatable of the resources of device plugins."""
         self.annotations: Callable[[], Mapping[str, str | None]] = dict
         """Returns additional annotations for the Node; None removes one."""
+        self.watched_node: Callable[[], Node | None] = lambda: None
+        """Returns the Node from a watch, which may be stale."""
+        self.has_csi_drivers: Callable[[], bool] = lambda: False
+        self._check: _Check | None = None
         self._poked = asyncio.Event()
         self._revision = 0
         client.progress.add(self)
@@ -156,7 +176,7 @@ class Heartbeat:
                 activation.notify(activation.NODE_READY)
                 self._client.progress.moved()
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(self._config.heartbeat_s):
+                    async with asyncio.timeout(until_tick_s(self._config.heartbeat_s)):
                         await self._poked.wait()
 
     name = "node"
@@ -177,12 +197,32 @@ class Heartbeat:
         self._poked.set()
 
     async def beat(self) -> None:
-        """Update the Node and the Lease once. Raises ApiError."""
-        node = await self._ensure_node()
-        # The status needs files and the runtime. Without the Lease, all pods would be evicted.
-        with contained("node status", passing=(ApiError, *BUGS)):
-            await self._update_status(node)
+        """Renew the Lease, and first update the Node if it may be out of date. Raises ApiError."""
+        check, self._check = self._check, None  # after a failure, the next heartbeat checks again
+        inputs = self._revision, self._runtime.fault, self._annotations()
+        if check is not None and check.inputs == inputs and self._is_current(check):
+            self.on_node(node := check.node)
+        else:
+            check, node = None, await self._ensure_node()
+            # The status needs files and the runtime. Without the Lease, all pods would be evicted.
+            with contained("node status", passing=(ApiError, *BUGS)):
+                await self._update_status(node)
+                check = _Check(node, inputs, self._clock.monotonic_s())
         await self._renew(node, self._clock.now())
+        self._check = check
+
+    def _is_current(self, check: _Check) -> bool:
+        """Whether a check is recent, the Node unchanged, and no volume can wait for its report."""
+        watched = self.watched_node()
+        return (
+            self._clock.monotonic_s() - check.at_s < CHECK_INTERVAL_S
+            and watched is not None
+            and watched.metadata.resource_version == check.node.metadata.resource_version
+            and not (watched.status.volumes_in_use or self.has_csi_drivers())
+        )
+
+    def _annotations(self) -> dict[str, str | None]:
+        return {**self._host_ports.annotations(), **self.annotations()}
 
     async def _update_status(self, node: Node) -> None:
         machine = await asyncio.to_thread(measure, self._config)
@@ -267,8 +307,7 @@ class Heartbeat:
             except AlreadyExists:
                 node = await self._client.get(Node, name)
         self.on_node(node)
-        dynamic = {**self._host_ports.annotations(), **self.annotations(), **neighbors}
-        patch = self._registration.repair_patch(node, dynamic)
+        patch = self._registration.repair_patch(node, {**self._annotations(), **neighbors})
         if patch:
             node = await self._client.patch(Node, name, patch)
         if node.spec.unschedulable != self._last_report.unschedulable:

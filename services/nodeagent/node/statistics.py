@@ -12,7 +12,9 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
+from pybernetes.linux.files import read_kernel_file
 from pybernetes.linux.pids import read_proc_file
+from pybernetes.primitives.cached import cached_property
 
 from ..cgroups.pods import PodGroups
 from ..config import Config
@@ -31,6 +33,9 @@ from ..volumes import files
 from .meter import Measurement, Meter, ObservedLookup
 
 PROC: Final = Path("/proc")
+MEMINFO: Final = PROC / "meminfo"
+LOADAVG: Final = PROC / "loadavg"
+PID_MAX: Final = PROC / "sys/kernel/pid_max"
 
 
 class Statistics:
@@ -165,20 +170,23 @@ class Statistics:
         )
         return pod_stats(pod, measurements, disk, now)
 
+    @cached_property
+    def _booted_at(self) -> datetime:
+        return datetime.fromtimestamp(numbers((PROC / "stat").read_text())["btime"], UTC)
+
     def _read_node(self, containers: Usage | None) -> Node:
         """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
-        stat = numbers((PROC / "stat").read_text())
-        meminfo = (PROC / "meminfo").read_text().splitlines()
+        meminfo = read_kernel_file(MEMINFO).splitlines()
         data_dir = self._config.data_dir
         runtime_dir = self._runtime.image_folder or self._runtime.folder
         size_bytes = self._groups.size.memory_bytes
         is_summed = size_bytes or not self._runtime.uses_pod_cgroups
         return Node(
             name=self._config.node_name,
-            booted_at=datetime.fromtimestamp(stat["btime"], UTC),
+            booted_at=self._booted_at,
             meminfo={line.partition(":")[0]: int(line.split()[1]) for line in meminfo},
-            pids=int((PROC / "loadavg").read_text().split()[3].partition("/")[2]),
-            pids_max=int((PROC / "sys/kernel/pid_max").read_text()),
+            pids=int(read_kernel_file(LOADAVG).split()[3].partition("/")[2]),
+            pids_max=int(read_kernel_file(PID_MAX)),
             disk=disk_of(data_dir),
             image_disk=disk_of(runtime_dir) if runtime_dir else None,
             pods=self.meter.cgroup_usage() or (containers if is_summed else None),

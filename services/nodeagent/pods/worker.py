@@ -22,6 +22,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.transport.tasks import TaskGroup
+from pybernetes.transport.ticks import until_tick_s
 
 from ..boundaries import contained, raising
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
@@ -59,6 +60,10 @@ INTERIM_REPORT_S = 1.0
 """Steps that take longer, such as pulls, hooks and grace periods, get interim status updates."""
 VOLUMES_REFRESH_S = 60.0
 """Resync interval for changes without events: aging tokens and CSI republishing."""
+FINISHED_RESYNC_S = 600.0
+"""The same for a pod that has finished: it needs neither, and a CI cluster keeps hundreds."""
+RESYNC_TICK_S = 10.0
+"""A resync is up to this much early, so that those of several pods run together."""
 SANDBOX_FAILED = "Failed to create pod sandbox: "
 
 OPERATIONS = {
@@ -244,7 +249,9 @@ class PodWorker:
             return doubled_s(self._errors - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
         times = (plan.recheck_at, self._outlook.changes_at if self._outlook else None)
         if (recheck_at := min(filter(None, times), default=None)) is None:
-            return VOLUMES_REFRESH_S
+            is_finished = is_terminal(self._pod) and not _grace(self._pod)[0]
+            resync_s = FINISHED_RESYNC_S if is_finished else VOLUMES_REFRESH_S
+            return resync_s - RESYNC_TICK_S + until_tick_s(RESYNC_TICK_S)
         remaining_s = (recheck_at - self._clock.now()) / timedelta(seconds=1)
         return max(0.001, min(VOLUMES_REFRESH_S, remaining_s))
 

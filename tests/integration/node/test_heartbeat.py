@@ -1,6 +1,7 @@
 """Node status and Lease heartbeats, against an in-memory API server."""
 
 import socket
+from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -170,3 +171,38 @@ async def test_register_node_false_waits_for_the_node_to_be_created(
     await bench.client.create(Node, {"metadata": {"name": "node-1"}})
     await bench.beat()
     assert bench.conditions()["Ready"] == "True"
+
+
+async def rest(bench: Bench) -> None:
+    """Let the agent watch its Node, and beat until it has seen its own changes."""
+    bench.heartbeat.watched_node = lambda: next(iter(bench.api.list(Node)), None)
+    await bench.beat()
+    await bench.beat()
+
+
+async def test_at_rest_only_every_fourth_heartbeat_reads_the_node(bench: Bench) -> None:
+    await rest(bench)
+    bench.api.calls.clear()
+    for _ in range(20):
+        await bench.beat(2)
+    requests = Counter((method, resource) for method, resource, _ in bench.api.calls)
+    assert requests == {("Patch", "leases"): 20, ("Get", "nodes"): 5}
+
+
+async def test_at_rest_each_change_is_reported_by_the_next_heartbeat(bench: Bench) -> None:
+    await rest(bench)
+    bench.runtime.fault = "container runtime is down"
+    await bench.beat(2)
+    assert bench.conditions()["Ready"] == "False"
+    await rest(bench)
+    bench.heartbeat.annotations = lambda: {"example.com/state": "new"}
+    await bench.beat(2)
+    assert bench.node().metadata.annotations["example.com/state"] == "new"
+    await rest(bench)
+    await bench.client.patch(Node, "node-1", {"status": {"conditions": None}}, subresource="status")
+    await bench.beat(2)
+    assert bench.conditions()["Ready"] == "False"
+    await rest(bench)
+    await bench.client.delete(Node, "node-1")
+    await bench.beat(2)
+    assert bench.lease().metadata.owner_references[0].uid == bench.node().metadata.uid

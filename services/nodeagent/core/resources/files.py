@@ -130,6 +130,10 @@ READ_V2: Final = (
     *("cpu.stat", "memory.stat", "memory.current", "memory.peak", "memory.max"),
     *("memory.events", "memory.swap.current", "pids.current", "io.stat"),
 )
+TOTALS: Final = frozenset(
+    ("cpuacct.usage", "memory.stat", "memory.usage_in_bytes", "cpu.stat", "memory.current")
+)
+"""Those of both versions' files that have the CPU time and the memory in use."""
 
 
 def usage_v1(contents: Mapping[str, str], ticks_per_s: int) -> Usage:

@@ -76,6 +76,9 @@ class Registry:
         except (ConfigError, errors.ApiError) as error:
             log.warning("cannot update the allocatable volume count", driver=name, why=str(error))
 
+    def has_any(self) -> bool:
+        return bool(self._drivers)
+
     def find(self, name: str) -> Driver | None:
         """Return a driver by name; None if it is not registered."""
         return next((each for each in self._drivers if each.name == name), None)
