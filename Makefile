@@ -207,6 +207,7 @@ bench-ratios: clients  ## measure and rewrite every figure of docs/performance.m
 	$(BENCH)cluster.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)copies.py
+	$(BENCH)idle.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)scale.py --nodes 5000 --pods 10000
 	$(BENCH)machines.py --only memory failover --kills 3
 	$(MAKE) bench-api
