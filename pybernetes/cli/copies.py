@@ -38,15 +38,16 @@ def _create(
     ours, theirs = socket.socketpair()
 
     def run() -> int:
-        from pybernetes.operations.backup import copying
+        from pybernetes.operations.backup import copying, parts
 
         ours.close()
+        parts.end_with_parent(theirs.fileno())
         try:
             result: object
             result, reservations = copying.create(directory, name, overrides, location)
         except (ClusterError, OSError, KeyboardInterrupt) as error:
             result, reservations = error, []
-        with suppress(BrokenPipeError):  # the parent was killed
+        with suppress(BrokenPipeError):  # the parent was interrupted
             socket.send_fds(theirs, [b"\0"], [each.fileno() for each in reservations])
             theirs.sendall(pickle.dumps(result))
         return 0

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import signal
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.backup import locations
@@ -29,11 +30,13 @@ def _save(arguments: argparse.Namespace) -> int:
         raise ClusterError(f"{arguments.file!r} is not the name of a file")
     target = destinations.destination(location, spec.data_dir)
     saving.check_replaceable(target, name)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so the partial file is removed
     saved = saving.save_whole(spec, target, name, is_down=saving.is_down(spec))
     print(f"Saved {target.url(name)} ({saved.size_bytes / 1e6:.1f} MB).")
     if saved.paused:
         print(f"Containers with a PVC were paused for {saved.paused_s:.1f} s.")
-    print("It has every Secret and the cluster's private keys, so its mode is 0600.")
+    care = "keep the bucket private" if file.startswith(locations.S3) else "its mode is 0600"
+    print(f"It has every Secret and the cluster's private keys, so {care}.")
     for note in outside.listing("The data of these volumes is not saved:", saved.unsaved):
         print(f"Warning: {note}")
     return 0

@@ -55,7 +55,7 @@ def create(
     sockets that reserve the copy's networks.
     """
     _require_unused(directory)
-    with restoring.opened(location) as file, ExitStack() as on_failure:
+    with restoring.opened(location) as file:
         backup = archive.read(file, location)
         original, shared, _ = control_plane.decode(backup.control_plane, directory)
         spec = _settings(original, name, overrides, backup)
@@ -67,10 +67,11 @@ def create(
         if spec.privileged:  # the host's links and the engine's containers are named after them
             relocation.renew_pod_uids(keys, SystemIds().uid)
         ready = relocation.power_off(keys, spec)
+        is_users = directory.exists() and load(directory) is None  # it may be a mount point
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-        with replacing.exclusive(directory):
+        with replacing.exclusive(directory), ExitStack() as on_failure:
             _require_unused(directory)
-            on_failure.callback(purge, directory)
+            on_failure.callback(purge, directory, keeps_directory=is_users)
             if load(directory) is not None:  # what an interrupted attempt has left
                 purge(directory, keeps_directory=True)
             preflight.check(replace(spec, simulated_config=""))
@@ -122,8 +123,8 @@ def _require_unused(directory: Path) -> None:
     is_interrupted = (run := progress.read(directory)) is not None and run.is_new
     if not is_interrupted and load(directory) is not None:
         raise ClusterError(
-            f"--from: there is a cluster in {directory} already; choose another --name, or delete"
-            " it with `pybernetes down --purge`"
+            f"--from: there is a cluster in {directory} already; choose another --name, start it"
+            " with `pybernetes up`, or delete it with `pybernetes down --purge`"
         )
 
 

@@ -7,6 +7,8 @@ standard input, and prints warnings. Both exit with the cause of a failure.
 """
 
 import os
+import select
+import signal
 import subprocess
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
@@ -18,6 +20,7 @@ import msgspec
 
 from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.services.nodeagent.runtime.process.namespaces import restriction
 from pybernetes.services.nodeagent.runtime.process.shim import system, users
 
 if sys.version_info >= (3, 14):
@@ -101,18 +104,30 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
     """Run the command of a program."""
     command, data_dir, *descriptor = sys.argv[1:]
     try:
-        if os.geteuid() != 0:
-            with suppress(system.StartError):  # without user namespaces, this user owns every file
-                users.enter_own()
+        if os.geteuid() != 0 and not restriction(network=False):  # or else it owns every file
+            users.enter_own()
         if command == "pack":
             pack(Path(data_dir))
             sys.stdout.flush()
         else:
+            end_with_parent(sys.stdout.fileno())
             places = msgspec.json.decode(sys.stdin.buffer.read())
             with decoding():
                 unpack(Path(data_dir), Source(int(descriptor[0]), places))
-    except (OSError, ClusterError) as error:
-        sys.exit(getattr(error, "strerror", None) or str(error))
+    except (OSError, ClusterError, system.StartError) as error:
+        cause, path = getattr(error, "strerror", None), getattr(error, "filename", None)
+        sys.exit(f"{str(path)!r}: {cause}" if isinstance(path, Path) else cause or str(error))
+
+
+def end_with_parent(descriptor: int) -> None:
+    """Be killed with the parent, so that nothing still writes when its command is run again.
+
+    `descriptor` is a pipe or socket to the parent, which shows whether it has ended already.
+    """
+    system.call("prctl", system.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    (poller := select.poll()).register(descriptor, 0)
+    if poller.poll(0):
+        sys.exit(1)
 
 
 @contextmanager

@@ -73,20 +73,20 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
     spec = replace(spec, runtime=runtime) if runtime == "process" else spec
     state = read_offline(spec).state if is_down and spec.stores else None
 
-    async def copy(content: _Content) -> int:
+    async def copy(content: _Content) -> tuple[int, float]:
         async with nullcontext(0) if is_down else freezing.frozen(spec) as paused:
+            started_s = time.monotonic()  # it may have waited for another save
             await _copy_keys(spec, content, state)
             with closing(parts.packed("volumes", spec.data_dir)) as frames:
                 while frame := await in_thread(next, frames, None):  # the nodes' calls stay alive
                     content.writer.add_frame(*frame)
-        return paused
+        return paused, time.monotonic() - started_s
 
     with (
         target.create(name) as file,
         closing(_Content(spec, file, archive.FORMAT_WITH_PARTS)) as content,
     ):
-        started_s = time.monotonic()
-        paused, paused_s = asyncio.run(copy(content)), time.monotonic() - started_s
+        paused, paused_s = asyncio.run(copy(content))
         if is_down and run_dir.locked_by(spec.run) is not None:
             raise ClusterError("the cluster was started while it was being saved; try again")
         unsaved = outside.volumes(content.kept, spec)

@@ -60,9 +60,16 @@ Refused = Callable[[str, OSError], None]
 
 
 def read(directory: Path, names: Iterable[str]) -> Iterator[Record]:
-    """Yield the records of these entries of a directory, and of all below them. Raises OSError."""
+    """Yield the records of these entries of a directory, and of all below them.
+
+    Raises OSError, whose `filename` is the Path of the entry.
+    """
     with _opened(os.open(directory, os.O_PATH)) as parent:
-        yield from _read_all(parent, names, 0, {})
+        try:
+            yield from _read_all(parent, names, 0, {})
+        except OSError as error:
+            _prepend(directory, error)
+            raise
 
 
 def _read_all(
@@ -70,11 +77,19 @@ def _read_all(
 ) -> Iterator[Record]:
     for name in sorted(names):
         try:
-            descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
-        except FileNotFoundError:  # a container has removed it since it was listed
-            continue
-        with _opened(descriptor):
-            yield from _read_one(descriptor, name, depth, inodes)
+            try:
+                descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
+            except FileNotFoundError:  # a container has removed it since it was listed
+                continue
+            with _opened(descriptor):
+                yield from _read_one(descriptor, name, depth, inodes)
+        except OSError as error:
+            _prepend(Path(name), error)
+            raise
+
+
+def _prepend(path: Path, error: OSError) -> None:
+    error.filename = path / error.filename if isinstance(error.filename, Path) else path
 
 
 def _read_one(

@@ -233,6 +233,12 @@ def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
     paused_save().kill()
     assert_unharmed()
 
+    (save := paused_save()).terminate()
+    save.send_signal(signal.SIGCONT)
+    assert save.communicate()[1] == "pybernetes: interrupted\n"
+    assert_unharmed()
+    assert os.listdir(directory) == ["saved.tar"]
+
     save = paused_save()
     cluster.local.kill("node-1")
     assert_unharmed()
@@ -242,10 +248,19 @@ def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
     assert os.listdir(directory) == ["saved.tar"]
     assert cluster.restarts() == 0
 
+    copy = Cluster(stack, tmp_path / "copy")
+    with subprocess.Popen(copy.command("up", f"--from={file}"), stdout=subprocess.PIPE) as up:
+        while not any(copy.local.data_dir.glob("nodes/*/local-volumes")):
+            assert up.poll() is None
+        up.kill()
+        up.communicate()  # until its fork has ended too
+    assert "The cluster is up" in copy.up(f"--from={file}")
+
     with small_disk(tmp_path / "small", 100) as disk:
         for command, cause in (
             (cluster.command("save", disk / "saved.tar"), "No space left on device"),
             ((PYBERNETES, "up", f"--from={file}", f"--data-dir={disk}/copy"), r"need 4\d\d MB"),
+            ((PYBERNETES, "up", f"--from={file}", f"--data-dir={disk}"), r"need 4\d\d MB"),
         ):
             with pytest.raises(AssertionError, match=cause):
                 run(*command)

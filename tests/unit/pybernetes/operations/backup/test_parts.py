@@ -79,6 +79,14 @@ def test_volumes_survive(tmp_path: Path) -> None:
     assert len(before) > 300
 
 
+def test_an_entry_that_cannot_be_saved_is_named(tmp_path: Path) -> None:
+    deepest = tmp_path.joinpath(VOLUMES, "pv", *"d" * (trees.DEPTH_MAX + 1))
+    deepest.mkdir(parents=True)
+    with pytest.raises(ClusterError) as caught:
+        list(parts.packed("volumes", tmp_path))
+    assert f"'{deepest}': directories are nested more than" in str(caught.value)
+
+
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("seed", range(3))
 def test_layers_survive(tmp_path: Path, seed: int) -> None:
