@@ -1,6 +1,7 @@
 """`pybernetes up --from`: starts a copy of a saved cluster, and waits for its pods."""
 
 import argparse
+import gc
 import pickle
 import socket
 import time
@@ -9,7 +10,7 @@ from contextlib import AsyncExitStack, aclosing, suppress
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import forks, networks
+from pybernetes.cluster import forks, networks, programs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations.backup import locations
 from pybernetes.operations.up import bring_up
@@ -22,6 +23,8 @@ def start_copy(
     directory: Path, name: str, overrides: Mapping[str, Any], arguments: argparse.Namespace
 ) -> ClusterSpec:
     """Return the copy once the pods that were Ready are so again. Raises ClusterError, OSError."""
+    if not arguments.archive:
+        raise ClusterError("--from: Required value")
     pods, reserved = _create(directory, name, overrides, locations.parse(arguments.archive))
     until_s = time.monotonic() + arguments.timeout
     spec = bring_up(
@@ -56,6 +59,9 @@ def _create(
         pid = forks.fork(run)
     try:
         with ours, ours.makefile("rb") as rest:
+            gc.disable()  # as the supervisor does, which then finds its programs loaded
+            for program in programs.MODULES:
+                programs.load(program)
             descriptors = socket.recv_fds(ours, 1, len(networks.FLAGS), socket.MSG_CMSG_CLOEXEC)[1]
             response = rest.read()
     finally:

@@ -67,11 +67,11 @@ def create(
         if spec.privileged:  # the host's links and the engine's containers are named after them
             relocation.renew_pod_uids(keys, SystemIds().uid)
         ready = relocation.power_off(keys, spec)
-        is_users = directory.exists() and load(directory) is None  # it may be a mount point
+        was_there = directory.exists() and load(directory) is None  # it may be a mount point
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         with replacing.exclusive(directory), ExitStack() as on_failure:
             _require_unused(directory)
-            on_failure.callback(purge, directory, keeps_directory=is_users)
+            on_failure.callback(purge, directory, keeps_directory=was_there)
             if load(directory) is not None:  # what an interrupted attempt has left
                 purge(directory, keeps_directory=True)
             preflight.check(replace(spec, simulated_config=""))

@@ -43,8 +43,8 @@ def packed(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Fra
         listing, export = [*ctr, "ls", "--quiet"], [*ctr, "export", "-"]
     present = _qualified(b"".join(_output(listing)).decode().split())
     if names := sorted(present.intersection(named)):
-        for content in _output((*export, *names)):
-            yield PART, parts.compress(content)
+        for frame in parts.compressed(_output((*export, *names))):
+            yield PART, frame
 
 
 def _output(command: Sequence[str]) -> Iterator[bytes]:

@@ -85,9 +85,13 @@ def pack(data_dir: Path) -> None:
 
 def _pack_layer(directory: Path, number: int) -> Layer:
     digest = hashlib.sha256()
-    for batch in parts.batches(as_tar(trees.read(directory, os.listdir(directory)))):
-        digest.update(content := b"".join(batch))
-        parts.emit(f"layer-{number}", content)
+
+    def contents() -> Iterator[bytes]:
+        for batch in parts.batches(as_tar(trees.read(directory, os.listdir(directory)))):
+            digest.update(content := b"".join(batch))
+            yield content
+
+    parts.emit(f"layer-{number}", contents())
     return Layer(directory.name.removesuffix(OWNERS), number, f"sha256:{digest.hexdigest()}")
 
 

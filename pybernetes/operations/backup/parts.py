@@ -11,7 +11,9 @@ import select
 import signal
 import subprocess
 import sys
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO, Final, TypeVar
@@ -32,7 +34,8 @@ FRAME_BYTES: Final = 4 << 20
 """A frame ends once it has this much uncompressed data."""
 FRAME_BYTES_MAX: Final = 64 << 20
 LEVEL: Final = 1
-"""Containers are paused while their volumes are compressed."""
+THREADS: Final = min(4, os.cpu_count() or 1)
+"""Compression is quick and parallel, because containers are paused meanwhile."""
 
 T = TypeVar("T")
 Places = Mapping[str, Sequence[tuple[int, int]]]
@@ -54,16 +57,22 @@ def batches(pieces: Iterable[bytes]) -> Iterator[list[bytes]]:
         yield batch
 
 
-def compress(content: bytes) -> bytes:
-    """Return a frame."""
-    return zstd.compress(content, LEVEL)
+def compressed(contents: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield a frame for each content."""
+    pending: deque[Future[bytes]] = deque()
+    with ThreadPoolExecutor(THREADS) as pool:
+        for each in contents:
+            pending.append(pool.submit(zstd.compress, each, LEVEL))
+            if len(pending) > THREADS:
+                yield pending.popleft().result()
+        yield from (each.result() for each in pending)
 
 
-def emit(part: str, content: bytes) -> None:
-    """In `pack`, add a frame to a part."""
-    frame = compress(content)
-    sys.stdout.buffer.write(f"{part} {len(frame)}\n".encode())
-    sys.stdout.buffer.write(frame)
+def emit(part: str, contents: Iterable[bytes]) -> None:
+    """In `pack`, write a part."""
+    for frame in compressed(contents):
+        sys.stdout.buffer.write(f"{part} {len(frame)}\n".encode())
+        sys.stdout.buffer.write(frame)
 
 
 class Source:
@@ -96,8 +105,8 @@ class Source:
 
 def emit_values(part: str, values: Iterable[object]) -> None:
     """In `pack`, write a part for `Source.values`."""
-    for batch in batches(map(msgspec.msgpack.encode, values)):
-        emit(part, msgspec.msgpack.encode([*map(msgspec.Raw, batch)]))
+    encode = msgspec.msgpack.encode
+    emit(part, (encode([*map(msgspec.Raw, each)]) for each in batches(map(encode, values))))
 
 
 def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:

@@ -139,15 +139,10 @@ def cluster_of(kind, stack, directory):
     ("source", "target"),
     [
         ("process", "rootless"),
-        *(
-            pytest.param(*each, marks=pytest.mark.long)
-            for each in (
-                ("rootless", "rootless-one-id"),
-                ("rootless-one-id", "process"),
-                ("docker", "rootless"),
-                *((runtime, "beside") for runtime in ("process", "docker", "cri")),
-            )
-        ),
+        ("rootless", "rootless-one-id"),
+        ("rootless-one-id", "process"),
+        ("docker", "rootless"),
+        *((runtime, "beside") for runtime in ("process", "docker", "cri")),
     ],
 )
 def test_a_copy_has_the_files_of_one_instant(source, target, stack, tmp_path):
@@ -187,7 +182,6 @@ def test_a_copy_has_the_files_of_one_instant(source, target, stack, tmp_path):
     assert len(addresses) == 2
 
 
-@pytest.mark.long
 def test_a_rootless_kind_cluster_is_copied_with_its_mirror_pods(stack):
     user = stack.enter_context(rootless_user())
     original, copy = (
@@ -207,7 +201,6 @@ def writer_pid(cluster):
     return json.loads(state.read_text())["pid"]
 
 
-@pytest.mark.long
 def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
     require_runtime("process")
     cluster = Cluster(stack, tmp_path / "cluster")

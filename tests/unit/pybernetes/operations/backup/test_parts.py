@@ -104,7 +104,7 @@ def entry(depth: int, name: bytes, kind: int = stat.S_IFREG, **fields) -> Entry:
 
 
 def frame(*values: object) -> bytes:
-    return parts.compress(msgspec.msgpack.encode(values))
+    return b"".join(parts.compressed([msgspec.msgpack.encode(values)]))
 
 
 @pytest.mark.parametrize(
@@ -129,4 +129,4 @@ def test_invalid_records_are_refused(tmp_path: Path, records, cause: str) -> Non
 
 def test_a_frame_cannot_fill_the_memory(tmp_path: Path) -> None:
     with pytest.raises(ClusterError, match="incomplete or too large"):
-        unpack([("volume-bytes", parts.compress(bytes(65 << 20)))], tmp_path / "copy")
+        unpack([("volume-bytes", frame(bytes(65 << 20)))], tmp_path / "copy")
