@@ -16,7 +16,8 @@ from .spec import CLUSTERS, ClusterError
 
 COMMANDS = (
     *("up", "down", "status", "why", "doctor", "logs", "console", "env", "kubeconfig", "load"),
-    *("images", "chaos", "monitoring", "backup", "restore", "recover", "join", "leave", "remove"),
+    *("images prune", "images remove", "images", "save"),
+    *("chaos", "monitoring", "backup", "restore", "recover", "join", "leave", "remove"),
     *("install", "uninstall", "supervise", "rotate start", "rotate finish", "rotate"),
     *("token create", "token list", "token revoke", "token"),
 )

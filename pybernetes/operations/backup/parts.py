@@ -22,8 +22,7 @@ import msgspec
 
 from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.services.nodeagent.runtime.process.namespaces import restriction
-from pybernetes.services.nodeagent.runtime.process.shim import system, users
+from pybernetes.linux.libc import checked, libc
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -36,6 +35,7 @@ FRAME_BYTES_MAX: Final = 64 << 20
 LEVEL: Final = 1
 THREADS: Final = min(4, os.cpu_count() or 1)
 """Compression is quick and parallel, because containers are paused meanwhile."""
+PR_SET_PDEATHSIG: Final = 1
 
 T = TypeVar("T")
 Places = Mapping[str, Sequence[tuple[int, int]]]
@@ -111,6 +111,10 @@ def emit_values(part: str, values: Iterable[object]) -> None:
 
 def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
     """Run the command of a program."""
+    # Linux only; `backup` imports this module on macOS too
+    from pybernetes.services.nodeagent.runtime.process.namespaces import restriction
+    from pybernetes.services.nodeagent.runtime.process.shim import system, users
+
     command, data_dir, *descriptor = sys.argv[1:]
     try:
         if os.geteuid() != 0 and not restriction(network=False):  # or else it owns every file
@@ -133,7 +137,7 @@ def end_with_parent(descriptor: int) -> None:
 
     `descriptor` is a pipe or socket to the parent, which shows whether it has ended already.
     """
-    system.call("prctl", system.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    checked(libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
     (poller := select.poll()).register(descriptor, 0)
     if poller.poll(0):
         sys.exit(1)
