@@ -1,7 +1,9 @@
 """`pybernetes up --from`: starts a copy of a saved cluster, and waits for its pods."""
 
 import argparse
+import asyncio
 import gc
+import os
 import pickle
 import socket
 import time
@@ -62,7 +64,7 @@ def _create(
             gc.disable()  # as the supervisor does, which then finds its programs loaded
             for program in programs.MODULES:
                 programs.load(program)
-            descriptors = socket.recv_fds(ours, 1, len(networks.FLAGS), socket.MSG_CMSG_CLOEXEC)[1]
+            descriptors = socket.recv_fds(ours, 1, len(networks.FLAGS))[1]
             response = rest.read()
     finally:
         code = forks.wait(pid)  # after Ctrl-C it removes the data directory
@@ -70,13 +72,13 @@ def _create(
         raise ClusterError(f"--from: unpacking the archive ended with {code}")
     if isinstance(result := pickle.loads(response), BaseException):
         raise result
+    for each in descriptors:
+        os.set_inheritable(each, False)
     return result, [socket.socket(fileno=each) for each in descriptors]
 
 
 def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s: float) -> None:
     """Wait until these pods are Ready, finished or deleted. Raises ClusterError."""
-    import asyncio  # only now, after the supervisor's fork
-
     waiting = set(pods)
     try:
         if waiting:
@@ -89,8 +91,6 @@ def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s
 
 
 async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: float) -> None:
-    import asyncio
-
     from pybernetes.api.core_v1 import Pod
     from pybernetes.client.connect import connect
     from pybernetes.client.kinds import key_of
