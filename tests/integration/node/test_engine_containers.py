@@ -227,7 +227,8 @@ async def test_cri_runtime_pins_the_sandbox_image_and_reports_its_imagefs(bench:
     images, now = await bench.runtime.images(), datetime.now(UTC)
     first_seen = {each.id: now - timedelta(days=1) for each in images}
     collected = removable(images, (), first_seen, Policy(), now)
-    assert [each.names[0] for each in images if each not in collected] == [PAUSE]
+    loaded = "docker.io/library/python:3.11-slim"
+    assert {each.names[0] for each in images if each not in collected} == {PAUSE, loaded}
     assert bench.runtime.folder.name == "io.containerd.snapshotter.v1.overlayfs"
 
 

@@ -80,6 +80,10 @@ class Disk:
         fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", how))
         os.close(descriptor)
         self.unmount()
+        # Another test's mount namespace may keep the stopped file system of this file alive.
+        copy = self._file.with_suffix(".copy")
+        subprocess.run(["cp", "--sparse=always", self._file, copy], check=True)
+        copy.replace(self._file)
         self.mount()
         for each in self.path.glob("store/*/boot"):
             each.write_text("an earlier one")
