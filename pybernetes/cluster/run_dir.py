@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
-from pybernetes.linux.pids import pidfd_open, read_proc_file, start_time
+from pybernetes.linux.pids import exit_descriptor, read_proc_file, start_time
 
 from .spec import ClusterError
 
@@ -172,7 +172,7 @@ def _processes() -> Iterable[Path]:
 def wait_gone(pid: int, timeout_s: float) -> bool:
     """Block until a process has exited; return False on timeout."""
     try:
-        descriptor = pidfd_open(pid)
+        descriptor = exit_descriptor(pid)
     except ProcessLookupError:
         return True
     try:

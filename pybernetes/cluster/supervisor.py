@@ -27,7 +27,7 @@ from typing import Protocol
 from pybernetes.component import crashes
 from pybernetes.component.supervision import CHECK_INTERVAL_S
 from pybernetes.linux import unused_memory
-from pybernetes.linux.pids import pidfd_open, thread_states
+from pybernetes.linux.pids import exit_descriptor, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
@@ -189,18 +189,18 @@ class Supervisor:
 
     def _watch_owner(self, owner: int) -> None:
         try:
-            pidfd = pidfd_open(owner)
+            exit_fd = exit_descriptor(owner)
         except OSError as error:  # EINVAL means an impossible pid
             raise ClusterError(
                 f"--owner: Invalid value: {owner}: there is no such process"
             ) from error
 
         def end(_: object) -> None:
-            self._close(pidfd)
+            self._close(exit_fd)
             run_dir.discard_pods(self._spec.run)  # nobody is left to purge them
             self._must_stop = True
 
-        self._selector.register(pidfd, selectors.EVENT_READ, end)
+        self._selector.register(exit_fd, selectors.EVENT_READ, end)
 
     # --- processes ---
 
@@ -250,8 +250,8 @@ class Supervisor:
             os.close(write_end)
         self._pipes[plan.name] = read_end
         self._selector.register(read_end, selectors.EVENT_READ, lambda _: self._read_states(child))
-        pidfd = pidfd_open(pid)
-        self._selector.register(pidfd, selectors.EVENT_READ, lambda _: self._reap(child, pidfd))
+        exit_fd = exit_descriptor(pid)
+        self._selector.register(exit_fd, selectors.EVENT_READ, lambda _: self._reap(child, exit_fd))
         child.start(pid, time.monotonic())
 
     def _start_network(self) -> None:
@@ -261,20 +261,20 @@ class Supervisor:
         try:
             pid = rootless.start(self._spec, lambda: self._close_inherited(""))
             if pid is not None:
-                pidfd = pidfd_open(pid)
+                exit_fd = exit_descriptor(pid)
                 self._selector.register(
-                    pidfd, selectors.EVENT_READ, lambda _: self._on_network_exit(pid, pidfd)
+                    exit_fd, selectors.EVENT_READ, lambda _: self._on_network_exit(pid, exit_fd)
                 )
         except OSError as error:
             raise ClusterError(f"cannot start the pod network: {error.strerror}") from error
         self._has_network = True
 
-    def _on_network_exit(self, pid: int, pidfd: int) -> None:
+    def _on_network_exit(self, pid: int, exit_fd: int) -> None:
         """Restart the services that use the rootless network.
 
         That starts a new network, in which they recreate the pods.
         """
-        self._close(pidfd)
+        self._close(exit_fd)
         rootless.reap(pid)
         self._has_network = False
         print(f"{NETWORK}: exited; restarting the proxy, the nodes and their pods", flush=True)
@@ -323,9 +323,9 @@ class Supervisor:
             elif state == activation.NODE_NOT_READY:
                 self._processes.nodes_ready.discard(child.plan.name)
 
-    def _reap(self, child: Child, pidfd: int) -> None:
+    def _reap(self, child: Child, exit_fd: int) -> None:
         """Reap a process that has exited, and schedule its restart if needed."""
-        self._close(pidfd)
+        self._close(exit_fd)
         _, status = os.waitpid(child.pid, 0)
         name = child.plan.name
         if name in self._pipes:

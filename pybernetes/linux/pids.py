@@ -3,13 +3,17 @@
 asyncio is imported lazily, because short commands do not need it.
 """
 
+import errno
 import os
 import signal
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 PIDFD_OPEN: Final = 434
 """The syscall number, which is the same on every architecture."""
+POLL_INTERVAL_MS_MAX: Final = 200
+"""Without pidfds, how late the exit of a process that is not a child may be noticed."""
 
 
 def read_proc_file(pid: int, name: str) -> str | None:
@@ -45,11 +49,21 @@ def thread_states(pid: int) -> set[str]:
     return {stat.rpartition(")")[2].split()[0] for stat in stats if stat}
 
 
-def pidfd_open(pid: int) -> int:
+def exit_descriptor(pid: int) -> int:
     """Return a descriptor that becomes readable when the process exits. Raises OSError.
 
-    Pythons that were built for old systems, such as uv's and conda's, lack os.pidfd_open.
+    The caller closes it. A child is not reaped.
     """
+    try:
+        return _pidfd_open(pid)
+    except OSError as error:
+        if error.errno not in (errno.ENOSYS, errno.EPERM):  # gVisor, or a seccomp filter
+            raise
+    return _watch_in_thread(pid)
+
+
+def _pidfd_open(pid: int) -> int:
+    """Pythons that were built for old systems, such as uv's and conda's, lack os.pidfd_open."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     from .libc import checked, libc
@@ -57,10 +71,43 @@ def pidfd_open(pid: int) -> int:
     return checked(libc.syscall(PIDFD_OPEN, pid, 0))
 
 
+def _watch_in_thread(pid: int) -> int:
+    """Return a pipe to which a thread writes when the process exits.
+
+    The thread takes no locks, so the caller may still fork.
+    """
+    import select
+    import threading
+
+    if read_proc_file(pid, "stat") is None:
+        raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
+    started = start_time(pid)
+    read_end, write_end = os.pipe()
+
+    def is_running() -> bool:
+        now = start_time(pid)  # None once the first thread has exited; others may still hold files
+        return now == started if now else bool(thread_states(pid) - {"Z", "X"})
+
+    def watch() -> None:
+        try:
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+        except ChildProcessError:  # only a parent is notified
+            closed, wait_ms = select.poll(), 1
+            closed.register(write_end, select.POLLERR)
+            while is_running() and not closed.poll(wait_ms):
+                wait_ms = min(2 * wait_ms, POLL_INTERVAL_MS_MAX)
+        with suppress(BrokenPipeError):
+            os.write(write_end, b".")  # closing is not enough: forks have copies
+        os.close(write_end)
+
+    threading.Thread(target=watch, name=f"exit of {pid}", daemon=True).start()
+    return read_end
+
+
 async def gone(pid: int) -> None:
     """Wait until a process exits; return at once if it does not exist."""
     try:
-        descriptor = pidfd_open(pid)
+        descriptor = exit_descriptor(pid)
     except ProcessLookupError:
         return
     import asyncio

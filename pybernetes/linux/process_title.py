@@ -2,6 +2,7 @@
 
 import ctypes
 import os
+from functools import cache
 from pathlib import Path
 
 from .libc import libc
@@ -17,14 +18,37 @@ def set_process_title(name: str, command: str) -> None:
 
     /proc/PID/cmdline reads the argument memory, and continues into the environment's if the last
     byte is not zero. Source: Linux fs/proc/base.c, get_mm_cmdline. A longer title is truncated.
+    The command line stays as it is if that memory cannot be found.
     """
     # OpenSSL and child processes read the environment from that memory. putenv makes a copy.
     for variable, value in os.environb.items():
         if variable:  # exec allows an empty name, and putenv does not
             os.putenv(variable, value)
     libc.prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX], 0, 0, 0)
-    fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
-    start, end, last = (int(fields[at]) for at in (_ARG_START, _ARG_END, _ENV_END))
+    if (memory := _argument_memory()) is None:
+        return
+    start, end, last = memory
     text = command.encode()[: last - start - 1]
     size = max(len(text) + 1, end - start)
     ctypes.memmove(start, text.ljust(size, b"\0"), size)
+
+
+@cache  # forks inherit the result; a title changes the length of /proc/self/cmdline
+def _argument_memory() -> tuple[int, int, int] | None:
+    """Return where the arguments start and end, and where the environment ends; None if unknown."""
+    fields = _read("stat").rpartition(b")")[2].split()
+    start, end, last = (int(fields[at]) for at in (_ARG_START, _ARG_END, _ENV_END))
+    if not start:  # gVisor reports zeros; the C library points to the first argument
+        start = ctypes.c_size_t.in_dll(libc, "program_invocation_name").value
+        end = start + len(_read("cmdline"))
+        last = end + len(_read("environ"))
+    for line in _read("maps").splitlines():
+        if line.endswith(b" [stack]"):
+            low, high = (int(each, 16) for each in line.split()[0].split(b"-"))
+            if low <= start < end <= last <= high:
+                return start, end, last
+    return None
+
+
+def _read(name: str) -> bytes:
+    return Path("/proc/self", name).read_bytes()

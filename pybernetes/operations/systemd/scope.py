@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.cluster import forks
-from pybernetes.linux.pids import pidfd_open
+from pybernetes.linux.pids import exit_descriptor
 from pybernetes.linux.process_title import set_process_title
 from pybernetes.services.nodeagent.cgroups import delegation
 
@@ -99,7 +99,7 @@ def _keep_session(directory: Path, scope: Path, supervisor: int) -> int:
     os.closerange(3, os.sysconf("SC_OPEN_MAX"))
     set_process_title("session", f"pybernetes-session {directory}")
     with suppress(ProcessLookupError):
-        select.select([pidfd_open(supervisor)], [], [])
+        select.select([exit_descriptor(supervisor)], [], [])
     # Pods outlive a supervisor that is killed. Reading fails once the scope is removed.
     with suppress(OSError), (scope / "cgroup.events").open("rb") as events:
         while b"populated 1" in os.pread(events.fileno(), 4096, 0):

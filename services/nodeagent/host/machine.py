@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.contracts import node_size
+from pybernetes.linux.boot import boot_id
 
 from ..config import Config
 from ..core.node.report import Machine, capacity_of, memory_of
@@ -33,7 +34,7 @@ def measure(config: Config) -> Machine:
         os_image=_os_release().get("PRETTY_NAME", "Linux"),
         machine_id=machine_id,
         system_uuid=_read("/sys/class/dmi/id/product_uuid") or machine_id,
-        boot_id=_read("/proc/sys/kernel/random/boot_id"),
+        boot_id=boot_id(),
         architecture=platform.machine(),
         huge_pages={
             int(each.name.removeprefix("hugepages-").removesuffix("kB")): int(

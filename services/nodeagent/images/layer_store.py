@@ -22,6 +22,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import sync_directory
 
 from ..core.images.garbage import CachedLayer, surplus_layers
@@ -49,16 +50,16 @@ class LayerStore:
         self.path.chmod(0o700)  # keep non-root users away from the images' setuid programs
         for name in ("making", "flushed", "clusters", "layers"):
             (self.path / name).mkdir(exist_ok=True, mode=0o700)
-        boot, boot_file = Path("/proc/sys/kernel/random/boot_id").read_bytes(), self.path / "boot"
+        boot, boot_file = boot_id().encode(), self.path / "boot"
         with self.exclusive():
-            if boot_file.exists() and boot_file.read_bytes().strip() == boot.strip():
+            if boot_file.exists() and boot_file.read_bytes().strip() == boot:
                 return
             flushed = set(os.listdir(self.path / "flushed"))
             for record in records(self.path / "images"):
                 if record.get("boot", "") is None:  # how earlier releases marked it as flushed
                     flushed.update(record["layers"])
             self._hide_unlocked(self.names() - flushed)
-            boot_file.write_bytes(boot.strip())
+            boot_file.write_bytes(boot)
 
     @contextmanager
     def exclusive(self) -> Iterator[None]:

@@ -12,10 +12,11 @@ from pathlib import Path
 import msgspec
 
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
 
 from ..core.policy.state import State, Update
-from ..sync.snapshot import BOOT_ID, UPDATES_BYTES_MIN
+from ..sync.snapshot import UPDATES_BYTES_MIN
 
 log = get_logger("policy")
 
@@ -30,8 +31,8 @@ class SavedPolicies:
     def load(self) -> Iterator[Update]:
         """Yield the readable updates; a crash can truncate the last line."""
         try:
-            boot_id, *lines = self._path.read_bytes().split(b"\n")
-            if boot_id == BOOT_ID.read_bytes().strip():
+            boot, *lines = self._path.read_bytes().split(b"\n")
+            if boot == boot_id().encode():
                 yield from (msgspec.json.decode(line, type=Update) for line in lines)
         except FileNotFoundError:
             return
@@ -50,9 +51,7 @@ class SavedPolicies:
                     written = file.write(b"\n" + msgspec.json.encode(update))
                 self._room_bytes = room_bytes - written
             else:
-                content = (
-                    BOOT_ID.read_bytes().strip() + b"\n" + msgspec.json.encode(state.as_update())
-                )
+                content = boot_id().encode() + b"\n" + msgspec.json.encode(state.as_update())
                 self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
                 replace_file(self._path, content, 0o600, fsync=False)
                 self._room_bytes = max(len(content), UPDATES_BYTES_MIN)

@@ -17,6 +17,7 @@ import msgspec
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
 
 from ..core.compiler import Key, by_service
@@ -25,7 +26,6 @@ from ..core.nodes import NodeInfo
 from ..core.table import LOOPBACK
 
 FILE_NAME = "table.json"
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 UPDATES_BYTES_MIN = 64 << 10
 """Bytes of updates that are allowed before a rewrite, however small the first line."""
 
@@ -74,7 +74,7 @@ def load(directory: Path) -> Update | None:
     except (OSError, msgspec.MsgspecError) as error:
         log.warning("last table is unreadable", path=str(path), error=str(error))
         return None
-    if state.boot_id not in ("", _boot_id()):
+    if state.boot_id not in ("", boot_id()):
         return None
     services = {(each.metadata.namespace, each.metadata.name): each for each in state.services}
     slices = by_service(state.slices)
@@ -110,7 +110,7 @@ class Writer:
             if entry.service is not None:
                 services.append(entry.service)
             slices += entry.slices
-        state = msgspec.structs.replace(nodes, services=services, slices=slices, boot_id=_boot_id())
+        state = msgspec.structs.replace(nodes, services=services, slices=slices, boot_id=boot_id())
         content = msgspec.json.encode(state)
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         replace_file(self._path, content, 0o666, fsync=False)
@@ -129,7 +129,3 @@ class Writer:
 def remove(directory: Path) -> None:
     """Delete the saved table, if there is one."""
     (directory / FILE_NAME).unlink(missing_ok=True)
-
-
-def _boot_id() -> str:
-    return BOOT_ID.read_text().strip()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.linux.pids import pidfd_open
+from pybernetes.linux.pids import exit_descriptor
 from tests.support.machines.lab import Lab, Machine
 
 PORT = 9000
@@ -88,7 +88,7 @@ def test_power_off_silently_drops_connections_and_preserves_only_the_disk(lab: L
 def test_machines_stop_when_the_test_process_is_killed(tmp_path: Path) -> None:
     command = (sys.executable, "-c", LAB_SCRIPT, tmp_path / "killed")
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as test:
-        sleeper = pidfd_open(int(test.stdout.readline()))
+        sleeper = exit_descriptor(int(test.stdout.readline()))
         test.kill()
     assert select.select([sleeper], [], [], 30)[0] == [sleeper]
     os.close(sleeper)

@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from pybernetes.linux.pids import pidfd_open
+from pybernetes.linux.pids import exit_descriptor
 
 from .machine import Machine
 from .namespaces import COMMAND_TIMEOUT_S
@@ -81,7 +81,7 @@ class SystemdMachine(Machine):
 
     def reboot(self) -> None:
         """Let systemd stop all units and exit, then boot again."""
-        pidfd = pidfd_open(self._init_pid)
+        pidfd = exit_descriptor(self._init_pid)
         try:
             self.attempt("systemctl", "exit")  # it may be killed before it returns
             assert select.select([pidfd], [], [], COMMAND_TIMEOUT_S)[0], "the shutdown hangs"

@@ -12,10 +12,10 @@ import os
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
-from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
@@ -189,7 +189,7 @@ class PodFiles:
 
     def save_sandbox(self, content: dict[str, Any]) -> None:
         """Write sandbox.json, which marks the sandbox as complete."""
-        _write(self.path / "sandbox.json", {**content, "boot": _boot()})
+        _write(self.path / "sandbox.json", {**content, "boot": boot_id()})
 
     def forget_sandbox(self) -> None:
         """Remove sandbox.json."""
@@ -249,13 +249,7 @@ def _without_process(started_at: datetime) -> dict[str, Any]:
 
 
 def _is_of_this_boot(record: Mapping[str, Any]) -> bool:
-    return bool(record.get("boot", _boot()) == _boot())  # older releases did not record it
-
-
-@lru_cache(maxsize=1)
-def _boot() -> str:
-    """Return the host's boot ID."""
-    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    return bool(record.get("boot", boot_id()) == boot_id())  # older releases did not record it
 
 
 def _names(directory: Path) -> list[str]:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.timers import MovableClock
-from pybernetes.linux.pids import pidfd_open, terminate
+from pybernetes.linux.pids import exit_descriptor, terminate
 from pybernetes.linux.rootless_network import RootlessNetwork, failure
 from pybernetes.machinery.host_restrictions import Restriction
 
@@ -98,7 +98,7 @@ class ProcessRuntime(ContainerRuntime):
         self._on_change: OnChange = lambda _uid: None
         self._watched: dict[Path, int] = {}
         self._to_watch: dict[RunFiles, str] = {}
-        """The pod UID of each started run that has no pidfd yet, for lack of descriptors."""
+        """The pod UID of each started run that is not watched yet, for lack of descriptors."""
 
     async def start(self, on_change: OnChange) -> None:
         """Create the pod network, and watch the containers that are still running."""
@@ -125,7 +125,7 @@ class ProcessRuntime(ContainerRuntime):
         self._images.settle()
 
     async def run_events(self) -> None:
-        """Block forever; exits are detected through pidfds."""
+        """Block forever; exits are detected through descriptors."""
         await asyncio.get_running_loop().create_future()
 
     async def close(self) -> None:
@@ -433,7 +433,7 @@ class ProcessRuntime(ContainerRuntime):
         if state is None or not files.is_running():
             return False
         try:
-            descriptor = pidfd_open(state["shim"])
+            descriptor = exit_descriptor(state["shim"])
         except ProcessLookupError:
             return False
 

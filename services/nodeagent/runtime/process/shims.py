@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from pybernetes.linux.boot import boot_id
 from pybernetes.linux.pids import gone, start_time
 from pybernetes.machinery.host_restrictions import Restriction
 
@@ -77,7 +78,7 @@ class ShimServer:
 
     async def run(self, run: Path) -> str:
         """Start the container of a run; return `ok` or the error message."""
-        return await self._call(RUN, run)
+        return await self._call(RUN, run, boot=boot_id())
 
     async def make_users(self, pod: Path, first: int) -> str:
         """Create a pod's user, network and IPC namespaces; return `ok` or the error message."""
@@ -95,7 +96,7 @@ class ShimServer:
         self._has_namespaces = restriction is None
         return restriction
 
-    async def _call(self, verb: str, directory: Path, **fields: int) -> str:
+    async def _call(self, verb: str, directory: Path, **fields: object) -> str:
         reader, writer = await self.request(verb, directory, (), **fields)
         try:
             return (await reader.read()).decode(errors="replace")

@@ -26,6 +26,18 @@ def test_process_title_is_set(command: str) -> None:
     assert result.stdout == f"{command} node-1\n\n"
 
 
+@pytest.mark.parametrize(("address", "is_set"), [(0, True), (4096, False), (1 << 62, False)])
+def test_a_title_is_not_written_to_a_wrong_address(address: int, is_set: bool) -> None:
+    wrong_addresses = f"""
+from pathlib import Path
+read = Path.read_bytes
+stat = b"1 (python)" + b" 0" * 45 + b" %d %d 0 %d" % ({address}, {address} * 2, {address} * 2)
+Path.read_bytes = lambda path: stat if path.name == "stat" else read(path)
+"""
+    output = subprocess.check_output([sys.executable, "-c", wrong_addresses + TITLED, "title"])
+    assert (output == b"title node-1\n\n") == is_set
+
+
 @pytest.mark.parametrize("title_bytes", [5, 600, 100_000])
 def test_a_title_leaves_the_c_environment_intact(title_bytes: int) -> None:
     program = (

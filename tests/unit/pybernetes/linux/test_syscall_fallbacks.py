@@ -18,13 +18,13 @@ def older_build(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_pidfd_becomes_readable_when_the_process_exits() -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
-        descriptor = pids.pidfd_open(process.pid)
+        descriptor = pids.exit_descriptor(process.pid)
         assert select.select([descriptor], [], [], 0)[0] == []
         process.communicate()
         assert select.select([descriptor], [], [], 10)[0] == [descriptor]
     os.close(descriptor)
     with pytest.raises(ProcessLookupError):
-        pids.pidfd_open(process.pid)
+        pids.exit_descriptor(process.pid)
 
 
 def test_memory_file_is_readable_through_proc() -> None:

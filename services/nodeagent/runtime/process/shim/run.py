@@ -25,7 +25,7 @@ SHIM_OOM_SCORE_ADJ = "-999"
 """The shim's oom_score_adj, as in other engines, since a container dies with its shim."""
 
 
-def run(directory: str, client: socket.socket) -> int:
+def run(directory: str, boot: str, client: socket.socket) -> int:
     """Run the container in `directory` until it exits; return the shim's exit code.
 
     `client` receives `ok` once the program runs, or else the error.
@@ -49,7 +49,7 @@ def run(directory: str, client: socket.socket) -> int:
         os.close(descriptor)
     exit_fd = pidfd_open(pid)
     # Record the process before it execs, so that this agent or the next can find it.
-    record_start(directory, pid, started)
+    record_start(directory, pid, started, boot)
     if spec.get("runs_once"):
         sync(directory)
     terminal, error_text = wait_for_exec(shim_socket)
@@ -120,12 +120,10 @@ def wait_for_exec(child: socket.socket) -> tuple[int | None, bytes]:
         error_text += data.removeprefix(TERMINAL)
 
 
-def record_start(directory: str, pid: int, started: str) -> None:
+def record_start(directory: str, pid: int, started: str, boot: str) -> None:
     """Write `state.json`."""
     with open("/proc/self/stat") as file:
         shim_socket = file.read().rpartition(")")[2].split()[19]
-    with open("/proc/sys/kernel/random/boot_id") as file:
-        boot = file.read().strip()
     state = {"pid": pid, "shim": os.getpid(), "shim_started": shim_socket, "started_at": started}
     state["boot"] = boot  # PIDs and start times may repeat after a reboot
     write_json(f"{directory}/state.json", state)

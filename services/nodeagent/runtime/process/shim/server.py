@@ -12,6 +12,7 @@ import os
 import signal
 import socket
 import struct
+import sys
 from contextlib import suppress
 
 from . import host, users
@@ -20,13 +21,11 @@ from .enter import enter
 from .pause import pause
 from .probe import probe
 from .run import run
-from .system import StartError
+from .system import StartError, libc
 from .types import Spec
 
 LENGTH = struct.Struct(">I")
 DESCRIPTORS_MAX = 3
-ARGUMENTS = slice(45, 47)
-"""The arg_start and arg_end fields of /proc/PID/stat, counted after the command name."""
 
 
 def serve() -> int:
@@ -65,7 +64,7 @@ def handle(client: socket.socket) -> int:
     try:
         match request["verb"]:
             case "run":
-                return run(request["directory"], client)
+                return run(request["directory"], request["boot"], client)
             case "pause":
                 return pause(client)
             case "users":
@@ -101,10 +100,9 @@ def _read_rest(client: socket.socket, data: bytes, size: int) -> bytes:
 
 def name_process(verb: str, directory: str) -> None:
     """Write the verb and directory into the command line, so that shims can be found."""
-    with open("/proc/self/stat") as file:
-        begin, end = map(int, file.read().rpartition(")")[2].split()[ARGUMENTS])
-    with open("/proc/self/cmdline", "rb") as file:
-        offset = file.read().index(b"\0serve\0") + 1
-    capacity = end - begin - offset
+    begin = ctypes.c_size_t.in_dll(libc, "program_invocation_name").value  # argv[0]
+    size = sum(len(os.fsencode(each)) + 1 for each in sys.orig_argv)
+    offset = ctypes.string_at(begin, size).index(b"\0serve\0") + 1
+    capacity = size - offset
     arguments = f"{verb}\0{directory}".encode()[: capacity - 1]
     ctypes.memmove(begin + offset, arguments.ljust(capacity, b"\0"), capacity)

@@ -5,6 +5,7 @@ from pathlib import Path
 import msgspec
 
 from pybernetes.api.core_v1 import Service
+from pybernetes.linux.boot import boot_id
 from pybernetes.services.proxy.sync import snapshot
 from pybernetes.services.proxy.sync.snapshot import Entry, Observed, Update, Writer
 
@@ -20,7 +21,7 @@ def test_a_table_from_before_a_reboot_is_ignored(tmp_path: Path) -> None:
     Writer(tmp_path).rewrite([], NODES)
     assert snapshot.load(tmp_path) == Update((), NODES)
     file = tmp_path / snapshot.FILE_NAME
-    file.write_text(file.read_text().replace(snapshot.BOOT_ID.read_text().strip(), "earlier"))
+    file.write_text(file.read_text().replace(boot_id(), "earlier"))
     assert snapshot.load(tmp_path) is None
 
 
