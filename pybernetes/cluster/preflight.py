@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, parse
+from pybernetes.linux.gvisor import is_gvisor
 from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
@@ -25,7 +26,9 @@ IFF_UP = 1
 
 
 def is_privileged() -> bool:
-    """Return whether this process has CAP_NET_ADMIN and CAP_SYS_ADMIN."""
+    """Return whether this process has CAP_NET_ADMIN and CAP_SYS_ADMIN, and can use them."""
+    if is_gvisor():
+        return False
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("CapEff:"):
             effective = int(line.split()[1], 16)

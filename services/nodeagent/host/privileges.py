@@ -5,6 +5,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.gvisor import is_gvisor
+
 from .user_namespace import is_inside
 
 CAP_KILL, CAP_SETGID, CAP_SETUID = 1 << 5, 1 << 6, 1 << 7
@@ -29,5 +31,7 @@ def can_switch_users() -> bool:
 
 @lru_cache(maxsize=2)
 def _is_root_with(capabilities: int) -> bool:
+    if capabilities & CAP_SYS_ADMIN and is_gvisor():
+        return False
     effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
     return os.geteuid() == 0 and int(effective, 16) & capabilities == capabilities

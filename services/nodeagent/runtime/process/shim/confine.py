@@ -14,7 +14,6 @@ from .system import StartError, call
 from .types import Spec
 
 PR_CAPBSET_READ, PR_CAPBSET_DROP, PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS = 23, 24, 22, 38
-PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL = 47, 4
 SECCOMP_MODE_FILTER = 2
 CAPABILITY_VERSION = 0x20080522
 INSTRUCTION_BYTES = 8
@@ -73,11 +72,11 @@ def retain_only(allowed: Container[int]) -> None:
         if is_bounded and number not in allowed:
             call("prctl", PR_CAPBSET_DROP, number, 0, 0, 0)
         number += 1
-    call("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
     data = (ctypes.c_uint32 * 6)()
     call("capget", header, data)
-    data[2], data[5] = 0, 0  # clear the inheritable set; the other sets are recomputed on exec
+    # Clearing the inheritable set clears the ambient one; the others are recomputed on exec.
+    data[2], data[5] = 0, 0
     call("capset", header, data)
 
 

@@ -18,8 +18,8 @@ from .system import (
     PR_SET_PDEATHSIG,
     StartError,
     call,
+    exit_descriptor,
     libc,
-    pidfd_open,
 )
 from .terminal import set_controlling_terminal
 from .types import Spec
@@ -42,7 +42,7 @@ def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
         container_pid = json.load(file)["pid"]
     namespaces = []
     try:
-        container = pidfd_open(container_pid)
+        container = exit_descriptor(container_pid)
         # Otherwise it has no namespaces, and those of another user's process cannot be read.
         if spec["mode"] != "plain" or host.can_isolate():
             enter_user_namespace(container_pid)
@@ -62,7 +62,7 @@ def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
     for descriptor in [*streams, *namespaces]:
         os.close(descriptor)
     poll = select.poll()
-    child = pidfd_open(pid)
+    child = exit_descriptor(pid)
     for descriptor in (client.fileno(), container, child):
         poll.register(descriptor, select.POLLIN)
     if any(descriptor != child for descriptor, _ in poll.poll()):

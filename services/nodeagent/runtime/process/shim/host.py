@@ -10,7 +10,6 @@ from functools import cache
 
 from . import users
 from .system import (
-    CLONE_NEWNS,
     MS_NODEV,
     MS_NOSUID,
     MS_RDONLY,
@@ -21,6 +20,7 @@ from .system import (
     libc,
     mount,
     set_owner,
+    unshare_mounts,
 )
 from .types import Spec
 
@@ -105,7 +105,7 @@ def isolate(masked: Sequence[str]) -> None:
     """Mask directories for a container that otherwise shares the host's files and processes."""
     if os.geteuid() != 0:  # a process in a user namespace cannot inspect those outside it
         users.enter(os.geteuid(), os.getegid())
-    call("unshare", CLONE_NEWNS)
+    unshare_mounts()
     mount(None, "/", None, MS_REC | MS_SLAVE)
     mask(masked)
 

@@ -6,7 +6,6 @@ import os
 from . import users
 from .system import (
     CLONE_NEWIPC,
-    CLONE_NEWNS,
     CLONE_NEWPID,
     CLONE_NEWUSER,
     CLONE_NEWUTS,
@@ -17,6 +16,7 @@ from .system import (
     MS_REC,
     call,
     mount,
+    unshare_mounts,
 )
 
 ALLOWED, NO_USER_NAMESPACE, NO_CAPABILITIES, NO_MOUNTS, LIMIT_REACHED = range(5)
@@ -34,7 +34,7 @@ def probe(*, is_root: bool, extra_flags: int = 0) -> int:
             # Ubuntu allows creating the namespace, but grants no capabilities in it
             result = NO_CAPABILITIES
             users.map_single_user(0, uid, 0, gid)
-        call("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | extra_flags)
+        unshare_mounts(CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | extra_flags)
         result = NO_MOUNTS
         if (first := os.fork()) != 0:
             result = wait(first)

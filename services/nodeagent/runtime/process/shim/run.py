@@ -17,7 +17,7 @@ from .console import READ_BYTES, Console, listen, streams
 from .container import TERMINAL, container
 from .descriptors import receive
 from .log import Log, now
-from .system import CLONE_NEWPID, CLONE_NEWUSER, StartError, call, pidfd_open
+from .system import CLONE_NEWPID, CLONE_NEWUSER, StartError, call, exit_descriptor
 from .types import Spec
 
 LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
@@ -47,7 +47,7 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     child_socket.close()
     for descriptor in set(child_streams or ()):
         os.close(descriptor)
-    exit_fd = pidfd_open(pid)
+    exit_fd = exit_descriptor(pid)
     # Record the process before it execs, so that this agent or the next can find it.
     record_start(directory, pid, started, boot)
     if spec.get("runs_once"):

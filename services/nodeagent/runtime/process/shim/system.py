@@ -1,7 +1,10 @@
 """System calls that Python lacks, with errors that name the failed operation."""
 
+import _thread
 import ctypes
+import errno
 import os
+import time
 
 from .types import Mounted
 
@@ -17,6 +20,7 @@ SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_PIDFD_OPEN, SYS_MOUNT_SETATTR = 428, 429, 434
 """Syscall numbers, the same on all architectures; mount_setattr needs Linux 5.12."""
 OPEN_TREE_CLONE, AT_RECURSIVE, AT_EMPTY_PATH, AT_FDCWD = 1, 0x8000, 0x1000, -100
 MOVE_MOUNT_F_EMPTY_PATH, MOUNT_ATTR_IDMAP = 4, 1 << 20
+POLL_INTERVAL_S = 0.2
 
 libc = ctypes.CDLL(None, use_errno=True)
 libc.syscall.restype = ctypes.c_long
@@ -41,9 +45,35 @@ def call(name: str, *arguments: object) -> int:
     return result
 
 
-def pidfd_open(pid: int) -> int:
-    """Return a descriptor that is readable once a process exits; some Pythons lack this."""
-    return call("syscall", SYS_PIDFD_OPEN, pid, 0)
+def exit_descriptor(pid: int) -> int:
+    """Return a descriptor that is readable once a process exits. Raises OSError.
+
+    Without pidfds, as in gVisor, it is a pipe to which a thread writes.
+    """
+    try:
+        return call("syscall", SYS_PIDFD_OPEN, pid, 0)
+    except OSError as error:
+        if error.errno not in (errno.ENOSYS, errno.EPERM):
+            raise
+    os.stat(f"/proc/{pid}")
+    read_end, write_end = os.pipe()
+
+    def watch() -> None:
+        try:
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+        except ChildProcessError:  # only a parent is notified
+            while os.path.exists(f"/proc/{pid}"):
+                time.sleep(POLL_INTERVAL_S)
+        os.write(write_end, b".")
+
+    _thread.start_new_thread(watch, ())  # importing `threading` would cost every shim memory
+    return read_end
+
+
+def unshare_mounts(other_kinds: int = 0) -> None:
+    """Enter a new mount namespace, and other kinds of namespaces. Raises OSError."""
+    os.stat("/proc/self/ns/mnt")  # old gVisor has none, and reports success without making one
+    call("unshare", CLONE_NEWNS | other_kinds)
 
 
 def mount(

@@ -84,8 +84,9 @@ def last_id(name: str) -> int:
 
 def may_set_groups() -> bool:
     """Return whether setgroups is allowed in this user namespace."""
-    with open("/proc/self/setgroups") as file:
+    with suppress(FileNotFoundError), open("/proc/self/setgroups") as file:
         return file.read() == "allow\n"
+    return True  # gVisor has no such setting
 
 
 def subordinate_ids(path: str, uid: int) -> list[str] | None:
