@@ -23,7 +23,6 @@ from pybernetes.services.nodeagent.host import privileges, trees, user_namespace
 from pybernetes.services.nodeagent.images import layers
 from pybernetes.services.nodeagent.images.store import OWNERS, Store, StoredImage, has_owners
 from pybernetes.services.nodeagent.images.unpack import OPAQUE, OVERLAY_XATTRS, WHITEOUT, XATTR
-from pybernetes.services.nodeagent.runtime.process.namespaces import explain_image_error
 
 from . import parts
 
@@ -147,7 +146,7 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
                 user_namespace.record_entry(ON_HOST)  # from now on, layers are named with OWNERS
             asyncio.run(_add(store, image, source))
     except ImageError as error:
-        raise OSError(explain_image_error(error)) from error
+        raise OSError(str(error)) from error
     store.flush()
     if IS_HOST_ROOT and not all(each.has_owners for each in images):
         print("The archive's images were stored without owners, so root owns all their files.")

@@ -17,15 +17,13 @@ from typing import Any
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
-from ..core.images.manifests import Blob, ImageError, UnpackForbidden, layer_names
+from ..core.images.manifests import Blob, ImageError, layer_names
 from ..host.folders import DIRECTORY_FLAGS, run_as_root
 from ..host.user_namespace import Ids
 from ..uninterrupted import in_thread
 from .store import Store, layer_name
 
 UNPACK = Path(__file__).with_name("unpack.py")
-FORBIDDEN = 3
-"""The unpacker's exit code when it cannot confine itself."""
 UNPACKERS = ("isal", "backports.zstd")
 """The unpacker's decompression packages; Python 3.14 has zstd in its standard library."""
 DOWNLOADS = 3
@@ -169,8 +167,6 @@ async def _unpack(
             if child.returncode is None:
                 child.kill()
                 await child.wait()
-    if code == FORBIDDEN:
-        raise UnpackForbidden(f"layer {layer.blob.digest}: {output}")
     if code != 0:
         raise ImageError(
             f"layer {layer.blob.digest}: {output or f'unpacking it ended with {code}'}"

@@ -3,11 +3,12 @@
 Started by file path with a bare interpreter: `unpack DIRECTORY BYTES_MAX PACKAGES...`. Reads a tar
 archive, possibly compressed, from standard input. On success, prints JSON with the compressed and
 uncompressed digests, the size, and the implicit parent directories. Otherwise prints the error and
-exits with 1, or with FORBIDDEN if it cannot confine itself.
+exits with 1.
 
-Paths in a layer may escape through `..` and symlinks, so the process chroots into the directory
-before it creates any file. OCI whiteouts are converted to overlayfs whiteouts. Source: OCI image
-specification, layer.md; kernel, Documentation/filesystems/overlayfs.rst.
+Paths in a layer may escape through `..` and symlinks, so it resolves them inside the directory, and
+also chroots there if the host allows that. OCI whiteouts are converted to overlayfs whiteouts, or
+kept where no overlay can use the layer. Source: OCI image specification, layer.md; kernel,
+Documentation/filesystems/overlayfs.rst.
 """
 
 import ctypes
@@ -36,7 +37,7 @@ CLONE_NEWUSER, CLONE_NEWNS = 0x10000000, 0x00020000
 CAP_CHOWN, CAP_SYS_ADMIN = 1 << 0, 1 << 21
 KEPT_CAPABILITIES = CAP_CHOWN | 1 << 1 | 1 << 3 | 1 << 4 | CAP_SYS_ADMIN | 1 << 27 | 1 << 31
 """CHOWN, DAC_OVERRIDE, FOWNER, FSETID, SYS_ADMIN (for trusted xattrs), MKNOD and SETFCAP."""
-FORBIDDEN = 3
+LINKS_MAX = 40
 CAPABILITY_VERSION = 0x20080522
 DEVICES = {tarfile.CHRTYPE: stat.S_IFCHR, tarfile.BLKTYPE: stat.S_IFBLK}
 
@@ -45,10 +46,6 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 class LayerError(Exception):
     """The layer cannot be unpacked; the message gives the reason."""
-
-
-class Forbidden(LayerError):
-    """The host does not let this process confine itself."""
 
 
 class Stream:
@@ -102,17 +99,20 @@ def decompress(compressed, magic: bytes):
 
 
 class Layer:
-    """Extracts a layer's files into the root directory, after the chroot."""
+    """Extracts a layer's files into `top`, which is empty after a chroot."""
 
-    def __init__(self, tar, stream, bytes_max, last_ids, *, is_root):
+    def __init__(self, tar, stream, bytes_max, last_ids, top, *, is_root):
         self.implied = set()
         """Parent directories without a tar entry of their own."""
         self._tar = tar
         self._stream = stream
         self._bytes_left = bytes_max
-        self._parents = {"/"}
+        self._top = top
+        self._parents = {}
+        """The resolved path of each parent directory, by its name in the archive."""
         self._times = {}
-        self._is_root = is_root
+        self._has_overlay = bool(capabilities() & CAP_SYS_ADMIN)
+        self._is_root = is_root and self._has_overlay
         self._last_ids = last_ids
         self._xattr = f"{'trusted' if self._is_root else 'user'}.overlay"
         self._opaque = set()
@@ -127,8 +127,7 @@ class Layer:
                 raise LayerError(f"{member.name}: {error}") from error
         # last, because creating entries changes a directory's mtime
         for path, time in self._times.items():
-            if os.path.isdir(path) and not os.path.islink(path):
-                os.utime(path, (time, time))
+            os.utime(path, (time, time))
 
     def _members(self):
         """Yield the entries. As in Go's archive/tar, the last one's padding may be missing."""
@@ -148,22 +147,34 @@ class Layer:
         if path == "/":  # as in containerd; without root, mode 0555 would prevent its rename
             return
         parent, name = split_path(path)
-        if parent not in self._parents:
-            self._ensure(parent)
+        parent = self._directory(parent)
         if not name.startswith(WHITEOUT):
-            self._make(member, path)
+            self._make(member, f"{parent}/{name}")
         elif name == OPAQUE:
-            self._make_opaque(parent)
-        elif not name.startswith(RESERVED):
-            self._whiteout(f"{parent.rstrip('/')}/{name[len(WHITEOUT) :]}")
+            self._make_opaque(parent or "/")
+        elif not name.startswith(RESERVED) and name[len(WHITEOUT) :] not in ("", ".", ".."):
+            self._whiteout(f"{parent}/{name[len(WHITEOUT) :]}")
 
-    def _ensure(self, directory):
-        """Create an implicit parent directory; a later entry or lower layer may define it."""
-        if not os.path.lexists(directory):
-            self._ensure(split_path(directory)[0])
-            os.mkdir(directory, 0o755)
-            self.implied.add(directory)
-        self._parents.add(directory)
+    def _directory(self, name):
+        """Resolve a directory below the top. A missing one is implied, and created."""
+        if name in self._parents:
+            return self._parents[name]
+        path, parts, links = self._top, name.split("/")[::-1], 0
+        while parts:
+            if (part := parts.pop()) == ".." and path != self._top:
+                path = path.rpartition("/")[0]
+            elif part in ("", ".", ".."):
+                continue
+            elif os.path.islink(child := f"{path}/{part}"):
+                if (links := links + 1) > LINKS_MAX:
+                    raise ValueError("too many levels of symbolic links")
+                parts += (target := os.readlink(child)).split("/")[::-1]
+                path = self._top if target.startswith("/") else path
+            elif not os.path.lexists(path := child):
+                os.mkdir(path, 0o755)  # a later entry or a lower layer may define it
+                self.implied.add(path)
+        self._parents[name] = path
+        return path
 
     def _whiteout(self, path):
         """Create a whiteout, which hides the path in lower layers."""
@@ -177,9 +188,12 @@ class Layer:
 
     def _whiteout_with_xattr(self, path):
         """Create an xattr whiteout, since overlayfs (a container's root) rejects the device."""
-        if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < NESTED_WHITEOUTS_SINCE:
+        parent, name = split_path(path)
+        if not self._has_overlay:
+            mark(f"{parent}/{WHITEOUT}{name}")
+        elif tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < NESTED_WHITEOUTS_SINCE:
             raise LayerError("images cannot be stored on overlayfs; put --data-dir on a volume")
-        if (parent := split_path(path)[0]) not in self._opaque:
+        elif parent not in self._opaque:
             os.mknod(path)
             os.setxattr(path, f"{self._xattr}.whiteout", b"y")
             os.setxattr(parent, f"{self._xattr}.opaque", b"x")
@@ -187,7 +201,12 @@ class Layer:
 
     def _make_opaque(self, directory):
         """Mark a directory opaque, which hides its contents in lower layers."""
-        os.setxattr(directory, f"{self._xattr}.opaque", b"y")
+        try:
+            os.setxattr(directory, f"{self._xattr}.opaque", b"y")
+        except OSError:
+            if self._has_overlay:
+                raise
+            mark(f"{directory}/{OPAQUE}")
         self._opaque.add(directory)
         for path in [each for each in self._whiteouts if split_path(each)[0] == directory]:
             os.unlink(path)  # it would now be listed as a file
@@ -203,16 +222,18 @@ class Layer:
                 return
             was_hidden = path in self._whiteouts or (stat.S_ISCHR(old.st_mode) and not old.st_rdev)
             self._whiteouts.discard(path)
+            if not stat.S_ISREG(old.st_mode):
+                self._parents.clear()
             if stat.S_ISDIR(old.st_mode):
                 rmtree(path)
-                self._parents = {"/"}
+                self._times = {x: self._times[x] for x in filter(os.path.lexists, self._times)}
                 self._opaque = set(filter(os.path.lexists, self._opaque))
                 self._whiteouts = set(filter(os.path.lexists, self._whiteouts))
             else:
                 os.unlink(path)
         if member.islnk():
-            target = normpath("/" + member.linkname.lstrip("/"))
-            os.link(target, path, follow_symlinks=False)
+            parent, name = split_path(normpath("/" + member.linkname.lstrip("/")))
+            os.link(f"{self._directory(parent)}/{name}", path, follow_symlinks=False)
             return
         if member.isdir():
             os.mkdir(path, 0o700)
@@ -269,7 +290,8 @@ class Layer:
             if self._is_root:
                 raise  # in an unprivileged container, every file keeps the current owner
         if not is_link:
-            os.chmod(path, member.mode & 0o7777)
+            is_own = member.isdir() and not self._has_overlay  # no capability overrides its mode
+            os.chmod(path, member.mode & 0o7777 | stat.S_IRWXU * is_own)
         for key, value in member.pax_headers.items():
             name = key.removeprefix(XATTR)
             if name != key and not name.startswith(OVERLAY_XATTRS):
@@ -283,6 +305,11 @@ class Layer:
             self._times[path] = member.mtime
         else:
             os.utime(path, (member.mtime, member.mtime), follow_symlinks=False)
+
+
+def mark(path):
+    """Create an empty file."""
+    os.close(os.open(path, os.O_CREAT | os.O_NOFOLLOW, 0o644))
 
 
 def is_machine_root():
@@ -315,25 +342,42 @@ def enter_user_namespace():
             file.write(text)
 
 
+def enter_root(directory):
+    """Chroot into the directory. Raises OSError."""
+    if os.geteuid() != 0:
+        enter_user_namespace()
+    os.chroot(directory)
+
+
+def can_enter_root(directory):
+    """Try `enter_root` in a child, because a user namespace that is useless cannot be left."""
+    if (child := os.fork()) == 0:
+        try:
+            enter_root(directory)
+            os._exit(0)
+        finally:
+            os._exit(1)
+    return os.waitpid(child, 0)[1] == 0
+
+
 def confine(directory):
-    """Chroot into the directory and drop the capabilities that unpacking does not need."""
-    try:
-        if os.geteuid() != 0:
-            enter_user_namespace()
-        os.chroot(directory)
-    except OSError as error:
-        raise Forbidden(f"cannot chroot to unpack it: {error.strerror}") from error
+    """Drop what unpacking does not need; return the directory's path, empty after a chroot."""
+    dropped = CAP_SYS_ADMIN * os.path.exists("/proc/sentry-meminfo")  # gVisor's is of no use
+    top = "" if can_enter_root(directory) else os.path.realpath(directory)
+    if not top:
+        enter_root(directory)
     os.chdir("/")
     os.umask(0)
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     sys.meta_path.clear()  # an import would run the layer's code
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
-    retained = KEPT_CAPABILITIES & capabilities()
+    retained = KEPT_CAPABILITIES & capabilities() & ~dropped
     # containers then have a single user, which must own every file
     if not retained & CAP_SYS_ADMIN:
         retained &= ~CAP_CHOWN
     if libc.capset(header, (ctypes.c_uint32 * 6)(retained, retained, 0, 0, 0, 0)):
         raise LayerError(f"capset: {os.strerror(ctypes.get_errno())}")
+    return top
 
 
 def main(directory, bytes_max, *packages):
@@ -344,7 +388,7 @@ def main(directory, bytes_max, *packages):
     decompressed = decompress(compressed, source.peek(4)[:4])
     stream = compressed if decompressed is compressed else Stream(decompressed)
     is_root, last_ids = is_machine_root(), (last_id("uid_map"), last_id("gid_map"))
-    confine(directory)
+    top = confine(directory)
     implied = set()
     try:
         tar = tarfile.TarFile(fileobj=stream, encoding="utf-8", errors="surrogateescape")
@@ -352,9 +396,9 @@ def main(directory, bytes_max, *packages):
         if stream.at:  # zero bytes are a valid empty layer
             raise
     else:
-        layer = Layer(tar, stream, int(bytes_max), last_ids, is_root=is_root)
+        layer = Layer(tar, stream, int(bytes_max), last_ids, top, is_root=is_root)
         layer.unpack()
-        implied = layer.implied
+        implied = {each.removeprefix(top) for each in layer.implied}
     while stream.read() or compressed.read():  # trailing data is part of the digest
         pass
     return {
@@ -370,7 +414,7 @@ def run(arguments):
     try:
         output, code = json.dumps(main(*arguments)), 0
     except LayerError as error:
-        output, code = str(error), FORBIDDEN if isinstance(error, Forbidden) else 1
+        output, code = str(error), 1
     except Exception as error:
         output, code = f"damaged: {error or type(error).__name__}", 1
     os.write(1, output.encode(errors="replace"))

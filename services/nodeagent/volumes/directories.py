@@ -10,7 +10,6 @@ import shutil
 import sys
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -74,12 +73,11 @@ def _exit_with_agent() -> None:
 
 def main(*arguments: str) -> None:
     """Run a command; exit with the cause of a failure."""
-    from ..runtime.process.shim import users  # Linux only; `remove` also runs on macOS
-    from ..runtime.process.shim.system import StartError
+    from ..runtime.process.namespaces import restriction  # Linux only; `remove` runs on macOS
+    from ..runtime.process.shim import users
 
-    if os.geteuid() != 0:
-        with suppress(StartError):  # without user namespaces, this user owns every file
-            users.enter_own()
+    if os.geteuid() != 0 and not restriction(network=False):  # else this user owns every file
+        users.enter_own()
     threading.Thread(target=_exit_with_agent, daemon=True).start()
     try:
         match arguments:

@@ -30,10 +30,6 @@ class ImageError(Exception):
     """An image cannot be pulled or used; the message gives the reason."""
 
 
-class UnpackForbidden(ImageError):
-    """The host does not let the process that unpacks a layer confine itself."""
-
-
 @dataclass(frozen=True, slots=True)
 class Blob:
     """A content descriptor: digest and size."""

@@ -3,6 +3,7 @@
 - `pods/UID/sandbox.json`: the pod's network
 - `pods/UID/{netns,ipcns,userns}`: bind mounts of its network, IPC and user namespaces
 - `pods/UID/shm/`: the /dev/shm that its containers share
+- `pods/UID/ports/`: the addresses that its traced containers have bound
 - `pods/UID/volume-layers/`: an empty file for each layer of its image volumes
 - `pods/UID/containers/NAME/ATTEMPT/`: spec.json, state.json, exit.json, log, scratch/
 """
@@ -142,6 +143,11 @@ class PodFiles:
     def shm(self) -> Path:
         """The directory that the containers mount at /dev/shm."""
         return self.path / "shm"
+
+    @property
+    def ports(self) -> Path:
+        """The directory with a symlink from each port of traced containers to its IP."""
+        return self.path / "ports"
 
     def volume_layers(self) -> list[str]:
         """Return the names of the layers of the pod's image volumes."""

@@ -27,7 +27,6 @@ from ...images.store import Store, StoredImage
 from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, EmitEvent, StartError
 from ..pulling import Pulls, reference_of
-from .namespaces import explain_image_error
 
 if TYPE_CHECKING:
     from ...images.pull import Puller
@@ -165,7 +164,7 @@ class LocalImages:
                 try:
                     stored = await self._puller.pull(name, logins)
                 except ImageError as error:
-                    raise StartError("ErrImagePull", explain_image_error(error)) from error
+                    raise StartError("ErrImagePull", str(error)) from error
                 except OSError as error:
                     raise StartError("ErrImagePull", f"cannot store the image: {error}") from error
                 self.settle()

@@ -14,7 +14,7 @@ from ...core.images.manifests import ImageError
 from ...host import user_namespace
 from ...images import archives
 from ...images.store import Store
-from .namespaces import explain_image_error, restriction
+from .namespaces import restriction
 from .shim import system, users
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
@@ -26,8 +26,8 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
     store.open()
     try:
         names = asyncio.run(archives.load(store, archive, platform.machine(), name))
-    except (ImageError, ValueError) as error:
-        raise ImageError(explain_image_error(error)) from error
+    except ValueError as error:
+        raise ImageError(str(error)) from error
     store.flush()  # otherwise a reboot would discard an image that cannot be pulled again
     store.tidy()
     return names
@@ -37,7 +37,7 @@ def main(directory: str, archive: str, name: str) -> None:
     """Exit with the cause of a failure."""
     on_host = user_namespace.host_ids()
     try:
-        if restriction(network=False) is None:  # otherwise `load` fails, and names it
+        if restriction(network=False) is None:  # otherwise this user owns every file
             users.enter_own()
             user_namespace.record_entry(on_host)
         sys.stdout.write("\n".join(load(Path(directory), Path(archive), name)))

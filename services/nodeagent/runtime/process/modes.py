@@ -12,9 +12,11 @@ TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
 def rootless_mode(
-    config: ContainerConfig, restriction: Restriction | None, *, has_own_root: bool
+    config: ContainerConfig, restriction: Restriction | None, *, has_own_root: bool, can_trace: bool
 ) -> str:
     """Return the isolation mode: `plain` if no namespaces are needed, else `root` or `user`.
+
+    Where namespaces are needed but forbidden, it is `traced` if the host allows that.
 
     Differs: a `plain` container gets no service account token. Raises StartError for a container
     that needs more than this agent is allowed to do.
@@ -35,7 +37,9 @@ def rootless_mode(
     feature = next((name for name, is_needed in features.items() if is_needed), None)
     if feature is None:
         return "plain"
-    refuse(feature, restriction)
+    if can_trace and not config.devices:
+        return "traced"
+    refuse("devices" if can_trace else feature, restriction)
     return "root" if is_host_root() else "user"
 
 

@@ -7,7 +7,6 @@ from typing import Final
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ...core.images.manifests import UnpackForbidden
 from ...host.privileges import is_root
 from .shim import probe
 from .shim.system import CLONE_NEWNET
@@ -20,13 +19,6 @@ def restriction(*, network: bool) -> Restriction | None:
     if any.
     """
     return explain(probe.probe(is_root=is_root(), extra_flags=CLONE_NEWNET if network else 0))
-
-
-def explain_image_error(error: Exception) -> str:
-    """Return the restriction that prevented unpacking, or else the error's own message."""
-    if isinstance(error, UnpackForbidden) and (cause := restriction(network=False)):
-        return f"unpacking an image needs a user namespace, but {cause}"
-    return str(error)
 
 
 def explain(result: int) -> Restriction | None:

@@ -227,22 +227,27 @@ class ProcessRuntime(ContainerRuntime):
         target = self._running(uid, config.target).state() if config.target else None
         group = str(sandbox.get("cgroup", ""))
         is_shared = self.shares_network and not sandbox.get("host_network")
-        if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
-            emit("SharedHostNetwork", warning)
         restriction, image = await self._restriction(), None
+        can_trace = bool(restriction) and self.shares_network and await self._shims.can_trace()
         with ExitStack() as locks:
             if self._images.is_needed(config):
-                refuse("images", restriction)
+                refuse("images", None if can_trace else restriction)
                 image = await self._images.root_of(config, locks, emit)
             target_pid = target["pid"] if target else None
+            node = (self._config, self._settings)
             spec = spec_of(
-                self._config, self._settings, sandbox, config, image, target_pid, restriction
+                *node, sandbox, config, image, target_pid, restriction, can_trace=can_trace
             )
+            spec["ports"] = str(files.ports)
             if uid in self._mounted:  # the shim keeps them while no agent runs
                 layers = map(self._images.store.layer, files.volume_layers())
                 spec["volume_layers"] = [str(each) for each in layers if each.exists()]
             if spec["mode"] != "plain":
                 await owners.adapt(spec, config.mounts, self._images.store, locks)
+            if spec["traced"]:
+                emit("NotIsolated", f"The container runs under a tracer, because {restriction}")
+            elif is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
+                emit("SharedHostNetwork", warning)
             if spec["mode"] == "user":
                 for reason, text in rootless.limitations(sandbox, config):
                     emit(reason, text)
@@ -261,7 +266,10 @@ class ProcessRuntime(ContainerRuntime):
                 log_links.add(config.log_link, digest)
             for old in files.outdated_runs(config.name, config.attempt):
                 await in_thread(remove, old.path)  # its writable layer may be large
-            await finish(self._start(uid, files.new_run(config.name, config.attempt, spec)))
+            run = files.new_run(config.name, config.attempt, spec)
+            if spec["traced"] and image is not None:
+                await self._assemble(run, spec["layers"])
+            await finish(self._start(uid, run))
         if text := self._groups.not_enforced(group, config.limits):
             emit("LimitsNotEnforced", text)
         if image is None and self._config.images != NEVER:
@@ -275,6 +283,11 @@ class ProcessRuntime(ContainerRuntime):
                 return None if self._privileged else await self._shims.restriction()
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
+
+    async def _assemble(self, run: RunFiles, layers: Sequence[str]) -> None:
+        if (response := await self._shims.assemble(run.path, layers)) != "ok":
+            await in_thread(remove, run.path)
+            raise StartError("CreateContainerError", f"cannot create the root directory: {response}")
 
     async def _start(self, uid: str, run: RunFiles) -> None:
         """Start a shim, wait until its process runs, and watch for its exit."""
@@ -417,6 +430,8 @@ class ProcessRuntime(ContainerRuntime):
             return await localhost.dial(files.netns, port, create)
         if sandbox["netns"]:
             return await localhost.dial(Path(str(sandbox["netns"])), port)
+        if (bound := files.ports / str(port)).is_symlink():
+            return await localhost.dial_first((str(bound.readlink()),), port)
         hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")
         return await localhost.dial_first(hosts, port)
 

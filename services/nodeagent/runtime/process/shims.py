@@ -23,6 +23,7 @@ from .files import PodFiles, RunFiles
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
 SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
+TRACE, ASSEMBLE = "trace", "assemble"
 """The verbs of shim processes, which precede the directory in their command lines."""
 ARGV_PADDING = " " * 512
 """Padding in the command line, which each process overwrites with its directory."""
@@ -96,6 +97,14 @@ class ShimServer:
         self._has_namespaces = restriction is None
         return restriction
 
+    async def can_trace(self) -> bool:
+        """Return whether containers can run under a tracer."""
+        return await self._call(TRACE, self._root) == "ok"
+
+    async def assemble(self, run: Path, layers: Sequence[str]) -> str:
+        """Create the root directory of a traced run; return `ok` or the error message."""
+        return await self._call(ASSEMBLE, run, layers=layers)
+
     async def _call(self, verb: str, directory: Path, **fields: object) -> str:
         reader, writer = await self.request(verb, directory, (), **fields)
         try:
@@ -146,7 +155,8 @@ async def kill_unfinished(root: Path) -> None:
         await _kill(servers)  # repeat until no server can fork another shim
     started = await in_thread(lambda: list(shims(root, RUN)))
     await _kill([pid for pid, run in started if RunFiles(run).state() is None])
-    await _kill([pid for pid, _ in await in_thread(lambda: list(shims(root, USERS)))])
+    for verb in (USERS, ASSEMBLE):
+        await _kill([pid for pid, _ in await in_thread(list, shims(root, verb))])
     pauses = await in_thread(lambda: list(shims(root, PAUSE)))
     await _kill([pid for pid, pod in pauses if pid not in PodFiles(pod).pause_pids()])
 

@@ -30,6 +30,8 @@ def spec_of(
     image: ImageRoot | None,
     target_pid: int | None,
     restriction: Restriction | None,
+    *,
+    can_trace: bool = False,
 ) -> dict[str, Any]:
     """Return the spec without its cgroup fields. Raises StartError if unsupported."""
     if not config.command and image is None:
@@ -40,7 +42,9 @@ def spec_of(
         )
     has_network = not node.node_ip.startswith("127.")
     own_root = image is not None or bool(sandbox["netns"])  # for the cluster's resolv.conf
-    mode = "root" if has_network else rootless_mode(config, restriction, has_own_root=own_root)
+    mode = "root"
+    if not has_network:
+        mode = rootless_mode(config, restriction, has_own_root=own_root, can_trace=can_trace)
     if mode == "user" and sandbox.get("host_pid"):
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
     mounts = config.mounts
@@ -50,14 +54,16 @@ def spec_of(
     files = {path: str(sandbox[key]) for path, key in texts.items() if sandbox[key]}
     env = {**_environment(mode, sandbox, config), **config.env}
     return {
-        "mode": mode,
+        "mode": "plain" if mode == "traced" else mode,
+        "traced": mode == "traced",
+        "pod_ip": "" if sandbox.get("host_network") else sandbox["ip"],
         "image": config.image,
         "argv": [*config.command, *config.args],
         "env": env,
         "working_dir": config.working_dir,
         "hostname": sandbox["hostname"],
         "netns": sandbox["netns"],
-        **({} if image else host_view(node, config, mode, env["PATH"])),
+        **({} if image or mode == "traced" else host_view(node, config, mode, env["PATH"])),
         "scratch_bytes": SCRATCH_BYTES,
         "files": {**files, "/etc/hostname": f"{sandbox['hostname']}\n"},
         "mounts": [asdict(mount) for mount in mounts],

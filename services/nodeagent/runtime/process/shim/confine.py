@@ -7,7 +7,7 @@ kernel derives the other sets on exec.
 import base64
 import ctypes
 import os
-from collections.abc import Container
+from collections.abc import Container, Iterable
 
 from . import host
 from .system import StartError, call
@@ -80,6 +80,15 @@ def retain_only(allowed: Container[int]) -> None:
     call("capset", header, data)
 
 
+def drop_now(allowed: Iterable[int]) -> None:
+    """Give up the other capabilities at once; with no_new_privs, an exec does not restore them."""
+    header, mask = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0), sum(1 << x for x in allowed)
+    data = (ctypes.c_uint32 * 6)()
+    call("capget", header, data)
+    data[:] = [value & mask >> 32 * (index // 3) for index, value in enumerate(data)]
+    call("capset", header, data)
+
+
 def in_bounding_set(number: int) -> bool | None:
     """Return whether a capability is in the bounding set; None if the number is invalid."""
     try:
@@ -90,7 +99,11 @@ def in_bounding_set(number: int) -> bool | None:
 
 def load(text: str) -> None:
     """Install a base64-encoded seccomp filter."""
-    code = base64.b64decode(text)
+    load_program(base64.b64decode(text))
+
+
+def load_program(code: bytes) -> None:
+    """Install a seccomp filter. Raises StartError."""
     filter_ = Filter(len(code) // INSTRUCTION_BYTES, code)
     try:
         call("prctl", PR_SET_SECCOMP, SECCOMP_MODE_FILTER, ctypes.byref(filter_), 0, 0)

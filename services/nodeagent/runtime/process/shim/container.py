@@ -46,6 +46,7 @@ def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoRet
             streams = (peer, peer, peer)
         for number, descriptor in enumerate(streams):
             os.dup2(descriptor, number)
+        trace(spec, os.getpid())
         if spec.get("tty"):
             set_controlling_terminal()
         apply_identity(spec)
@@ -56,6 +57,14 @@ def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoRet
     except Exception as error:  # a bug; only the shim can report it
         shim.sendall(f"{type(error).__name__}: {error}".encode())
     os._exit(127)
+
+
+def trace(spec: Spec, container_pid: int) -> None:
+    """If the container is traced, become a tracer and return in its child."""
+    if spec.get("traced"):
+        from .traced import tracer  # few hosts need it
+
+        tracer.enter(spec, container_pid)
 
 
 def join(spec: Spec) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from . import host
-from .container import apply_identity, execute, join
+from .container import apply_identity, execute, join, trace
 from .system import (
     CLONE_NEWPID,
     CLONE_NEWUSER,
@@ -58,7 +58,7 @@ def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
     if pid == 0:
         for number, descriptor in enumerate(streams):
             os.dup2(descriptor, number)
-        os._exit(command(spec, request, namespaces))
+        os._exit(command(spec, request, container_pid, namespaces))
     for descriptor in [*streams, *namespaces]:
         os.close(descriptor)
     poll = select.poll()
@@ -96,12 +96,13 @@ def shares_namespace(pid: int, name: str) -> bool:
     return os.path.samefile(f"/proc/{pid}/ns/{name}", f"/proc/self/ns/{name}")
 
 
-def command(spec: Spec, request: Spec, namespaces: Sequence[int]) -> int:
+def command(spec: Spec, request: Spec, container_pid: int, namespaces: Sequence[int]) -> int:
     """Exec the command; return an exit code if that fails."""
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     os.setsid()
     try:
         join(spec)
+        trace(spec, container_pid)
         sys.meta_path.clear()  # from here on an import would run the image's code, as root
         for descriptor in namespaces:
             call("setns", descriptor, 0)

@@ -72,6 +72,17 @@ def handle(client: socket.socket) -> int:
             case "probe":
                 client.sendall(b"%d" % probe(is_root=request["is_root"]))
                 return 0
+            case "trace":
+                from .traced import tracer  # few hosts need it
+
+                client.sendall(b"ok" * tracer.is_allowed())
+                return 0
+            case "assemble":
+                from .traced import layers
+
+                layers.assemble(request["layers"], f"{request['directory']}/scratch")
+                client.sendall(b"ok")
+                return 0
             case "enter":
                 return enter(request, descriptors, client)
     except (StartError, OSError) as error:

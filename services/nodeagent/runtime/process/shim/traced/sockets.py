@@ -1,0 +1,106 @@
+"""Handles bind, connect and sendto, so that each pod has its own ports on the host's network.
+
+A server for all addresses gets the pod's IP, and a server for localhost gets a second address in
+127/8. A symlink in the pod's `ports` directory records which, for all its containers: there, that
+port of localhost leads to this address. Every other port of localhost is the host's.
+"""
+
+import errno
+import os
+import sys
+from contextlib import suppress
+from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa
+
+from ..types import Spec
+from .paths import absolute
+from .root import Root
+from .thread import Action, Rewrite, Thread, as_int, failure
+
+ADDRESS_BYTES_MAX, UNIX_PATH_BYTES_MAX = 128, 107
+MAPPED = bytes(10) + b"\xff\xff"
+"""The prefix with which an IPv6 socket uses an IPv4 address."""
+HOSTS = {AF_INET: slice(4, 8), AF_INET6: slice(8, 24)}
+"""Where a socket address has its IP."""
+ANY = (bytes(4), bytes(16), MAPPED + bytes(4))
+LOCALHOST = (b"\x7f\0\0\1", bytes(15) + b"\1", MAPPED + b"\x7f\0\0\1")
+LOCALHOST_OFFSET = 160
+"""Subtracted from the second byte of a pod's IP, which gives a range that no cluster chooses."""
+
+
+class Sockets:
+    """The addresses of one pod."""
+
+    def __init__(self, root: Root, spec: Spec) -> None:
+        self._root = root
+        self._ports: str = spec["ports"]
+        self._is_own = bool(spec["pod_ip"])
+        self._ip = inet_aton(spec["pod_ip"] or "127.0.0.1")
+        self._localhost = bytes([127, (self._ip[1] - LOCALHOST_OFFSET) % 256, *self._ip[2:]])
+
+    def bind(self, thread: Thread) -> Action:
+        """Return the call that binds an address of the pod."""
+        family, port, address = _read(thread, 1)
+        if family == AF_UNIX:
+            return self._unix(thread, 1, address, follow=False)
+        if not self._is_for_pod(family, port, address):
+            return None
+        ip = self._ip if address[HOSTS[family]] in ANY else self._localhost
+        # An IPv6-only socket cannot have an IPv4 address. Some port will do: no client needs it.
+        unused = (LOCALHOST[1], ANY[1])
+        choices = [_with_ip(family, address, ip)]
+        choices += [address[:2] + bytes(6) + each + address[24:] for each in unused]
+
+        def record(result: int) -> int | None:
+            is_refused = family == AF_INET6 and -result in (errno.EINVAL, errno.EADDRNOTAVAIL)
+            if is_refused and thread.attempt < len(unused):
+                return None
+            if result == 0 and not thread.attempt:
+                os.makedirs(self._ports, exist_ok=True)
+                os.symlink(inet_ntoa(ip), new := f"{self._ports}/new-{os.getpid()}")
+                os.rename(new, f"{self._ports}/{port}")
+            return result
+
+        return Rewrite({1: choices[thread.attempt]}, record)
+
+    def connect(self, index: int, thread: Thread) -> Action:
+        """Return the call that reaches the address in argument `index`."""
+        family, port, address = _read(thread, index)
+        if family == AF_UNIX:
+            return self._unix(thread, index, address, follow=True)
+        if self._is_for_pod(family, port, address):
+            with suppress(FileNotFoundError):
+                ip = inet_aton(os.readlink(f"{self._ports}/{port}"))
+                return Rewrite({index: _with_ip(family, address, ip)})
+        return None
+
+    def _is_for_pod(self, family: int, port: int, address: bytes) -> bool:
+        is_inet = self._is_own and port != 0 and family in HOSTS
+        return is_inet and address[HOSTS[family]] in (*ANY, *LOCALHOST)
+
+    def _unix(self, thread: Thread, index: int, address: bytes, *, follow: bool) -> Action:
+        """Name the socket by a descriptor of the tracer, since the host's path may be too long."""
+        if not (name := address[2:].partition(b"\0")[0]):
+            return None  # an abstract socket
+        path = self._root.resolve(absolute(self._root, thread, name), thread.pid, follow=follow)
+        if not follow and self._root.is_read_only(path):
+            raise failure(errno.EROFS)
+        parent, name = os.path.split(self._root.on_host(path))
+        thread.held = os.open(parent, os.O_PATH | os.O_DIRECTORY)
+        short = b"/proc/%d/fd/%d/%s" % (os.getpid(), thread.held, name)
+        if len(short) > UNIX_PATH_BYTES_MAX:
+            raise failure(errno.ENAMETOOLONG)
+        return Rewrite({index: address[:2] + short, index + 1: len(short) + 3})
+
+
+def _read(thread: Thread, index: int) -> tuple[int, int, bytes]:
+    """Return the family, port and bytes of the socket address in an argument."""
+    size = as_int(thread.arguments[index + 1])
+    if not 2 <= size <= ADDRESS_BYTES_MAX:
+        raise failure(errno.EINVAL)
+    address = thread.read(thread.arguments[index], size)
+    return int.from_bytes(address[:2], sys.byteorder), int.from_bytes(address[2:4]), address
+
+
+def _with_ip(family: int, address: bytes, ip: bytes) -> bytes:
+    place = HOSTS[family]
+    return address[: place.start] + MAPPED * (family == AF_INET6) + ip + address[place.stop :]

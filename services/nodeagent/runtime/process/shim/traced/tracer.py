@@ -1,0 +1,238 @@
+"""The tracer: the parent of a container's first process, which handles all its threads' stops.
+
+A thread stops at a call (`_on_call`), and if that was rewritten, again at its return
+(`_on_return`). Changed arguments need memory in the thread: the tracer turns its first such call
+into mmap, and then lets it repeat the call. The tracer passes signals on to the first process and
+exits with it, and the kernel then kills the others. Source: ptrace(2), seccomp(2).
+"""
+
+import ctypes
+import errno
+import gc
+import os
+import signal
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import NoReturn
+
+from .. import confine
+from ..system import StartError, call, libc
+from ..types import Spec
+from . import ids, kernel, paths, programs
+from .kernel import CPU
+from .root import Root
+from .sockets import Sockets
+from .thread import Action, Rewrite, Thread, lay_out, ptrace
+
+CONT, SYSCALL, GETEVENTMSG, SEIZE, LISTEN = 7, 24, 0x4201, 0x4206, 0x4208
+OPTIONS = 0x10009F
+"""PTRACE_O_TRACESYSGOOD, TRACEFORK, TRACEVFORK, TRACECLONE, TRACEEXEC, TRACESECCOMP, EXITKILL."""
+FORK, VFORK, CLONE, EXEC, SECCOMP, STOP = 1, 2, 3, 4, 7, 128
+SYSCALL_STOP, ALL_THREADS = signal.SIGTRAP | 0x80, 0x40000000
+PR_SET_CHILD_SUBREAPER = 36
+SCRATCH_BYTES = 1 << 14
+"""Enough for two paths. The stack will not do: that of a goroutine has no room."""
+MMAP_ARGUMENTS = {0: 0, 2: 3, 3: 0x22, 4: -1, 5: 0}
+"""Private anonymous memory that is readable and writable."""
+NOT_PASSED_ON = {"CHLD", "KILL", "STOP", "SEGV", "BUS", "ILL", "FPE", "PIPE", "XFSZ"}
+
+
+def is_allowed() -> bool:
+    """Return whether the host lets a process trace its child and filter its calls."""
+    if kernel.MACHINE not in kernel.PROCESSORS:
+        return False
+    if (child := os.fork()) == 0:
+        try:
+            _become_tracee({CPU.numbers["getuid"]: lambda _thread: 7})
+            os._exit(os.getuid() != 7)
+        finally:
+            os._exit(1)
+    return os.waitpid(child, 0)[1] == 0
+
+
+def enter(spec: Spec, container_pid: int) -> None:
+    """Fork, and return in the traced child, which is root of the container. Raises StartError.
+
+    `container_pid` is the tracer of the container's first process, which stands in for PID 1.
+    """
+    root = Root(spec, container_pid)
+    sockets = Sockets(root, spec)
+    handlers: dict[str, Callable[[Thread], Action]] = {
+        **{name: partial(handler, root) for name, handler in paths.HANDLERS.items()},
+        **ids.HANDLERS,
+        "execve": partial(programs.execve, root),
+        "bind": sockets.bind,
+        "connect": partial(sockets.connect, 1),
+        "sendto": partial(sockets.connect, 4),
+        "uname": partial(ids.uname, spec["hostname"].encode()),
+        "kill": partial(ids.kill, container_pid),
+    }
+    # The tracer and its tracees may inspect each other only with the same capabilities.
+    confine.drop_now(spec.get("capabilities", ()))
+    _become_tracee({CPU.numbers[x]: handlers[x] for x in handlers.keys() & CPU.numbers})
+    sys.meta_path.clear()  # from here on an import would run the image's code
+    os.setsid()
+
+
+def _become_tracee(handlers: dict[int, Callable[[Thread], Action]]) -> None:
+    is_traced, has_seized = os.pipe()
+    if pid := os.fork():
+        try:
+            ptrace(SEIZE, pid, 0, OPTIONS)
+        except OSError as error:
+            os.kill(pid, signal.SIGKILL)
+            raise StartError(f"ptrace: {error.strerror}") from error
+        _trace(pid, Tracer(pid, handlers))
+    os.close(has_seized)
+    os.read(is_traced, 1)  # returns when the tracer has closed its descriptors
+    os.close(is_traced)
+    call("prctl", confine.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+    confine.load_program(kernel.seccomp_filter(handlers))
+
+
+def _trace(pid: int, tracer: "Tracer") -> NoReturn:
+    def pass_on(number: int, _frame: object) -> None:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+    for number in signal.valid_signals() - {signal.Signals[f"SIG{x}"] for x in NOT_PASSED_ON}:
+        signal.signal(number, pass_on)
+    libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # it reaps orphans, except in gVisor
+    for name in os.listdir("/proc/self/fd"):
+        if int(name) > 2:
+            with suppress(OSError):  # that of the listing
+                os.close(int(name))
+    gc.freeze()
+    gc.enable()
+    code = 1
+    try:
+        code = tracer.run()
+    except BaseException:  # a bug; its traceback goes to the container's log
+        sys.excepthook(*sys.exc_info())  # type: ignore[arg-type]
+    finally:
+        os._exit(code if code >= 0 else 128 - code)
+
+
+class Tracer:
+    """The threads of one container, or of one command that is run in it."""
+
+    def __init__(self, first: int, handlers: dict[int, Callable[[Thread], Action]]) -> None:
+        self._first = first
+        self._handlers = handlers
+        self._threads = {first: Thread(first)}
+        self._unknown: set[int] = set()
+        """New threads that stopped before their parent reported them."""
+        self._stops_at_entry: bool | None = None
+        """Whether a call stops again after seccomp, as in gVisor; the first mmap shows that."""
+
+    def run(self) -> int:
+        """Handle stops until the first process exits; return its exit code."""
+        while True:
+            tid, status = os.waitpid(-1, ALL_THREADS)
+            thread = self._threads.get(tid)
+            if not os.WIFSTOPPED(status):
+                if tid == self._first:
+                    return os.waitstatus_to_exitcode(status)
+                self._forget(tid)
+            elif thread is None:
+                self._unknown.add(tid)
+            else:
+                with suppress(ProcessLookupError):  # it was killed; its exit follows
+                    self._on_stop(thread, os.WSTOPSIG(status), status >> 16)
+
+    def _forget(self, tid: int) -> None:
+        self._unknown.discard(tid)
+        if thread := self._threads.pop(tid, None):
+            thread.release()
+            if thread.scratch[1]:
+                thread.unused_scratch.append(thread.scratch)
+
+    def _on_stop(self, thread: Thread, number: int, event: int) -> None:
+        if event == STOP and number != signal.SIGTRAP:  # by SIGSTOP, until SIGCONT
+            ptrace(LISTEN, thread.tid)
+            return
+        if event == SECCOMP:
+            self._on_call(thread)
+        elif number == SYSCALL_STOP:
+            self._on_return(thread)
+        elif event in (FORK, VFORK, CLONE):
+            self._on_child(thread, _message(thread), is_thread=event == CLONE)
+        elif event == EXEC:  # whichever thread called it, it now has the process's ID
+            former = _message(thread)
+            new = Thread(thread.tid, self._threads.get(former))
+            self._forget(former)
+            thread = self._threads[new.tid] = new
+        is_signal = not event and number != SYSCALL_STOP
+        ptrace(SYSCALL if thread.rewrite else CONT, thread.tid, 0, number * is_signal)
+
+    def _on_child(self, parent: Thread, tid: int, *, is_thread: bool) -> None:
+        child = self._threads[tid] = Thread(tid, parent)
+        if is_thread and os.path.exists(f"/proc/{parent.pid}/task/{tid}"):
+            child.pid, child.unused_scratch = parent.pid, parent.unused_scratch
+        elif not is_thread:  # it has a copy of the memory, or the parent waits
+            child.scratch = parent.scratch
+        if tid in self._unknown:
+            self._unknown.remove(tid)
+            with suppress(ProcessLookupError):
+                ptrace(CONT, tid)
+
+    def _on_call(self, thread: Thread) -> None:
+        handler = self._handlers.get(thread.load_call())  # the program may have its own filter
+        try:
+            action = handler(thread) if handler else None
+            if isinstance(action, Rewrite) and (action.arguments or action.after):
+                self._rewrite(thread, action)
+        except OSError as error:
+            action = -(error.errno or errno.EIO)
+        except (OverflowError, ValueError):  # an address or a path that no call accepts
+            action = -errno.EFAULT
+        if isinstance(action, int):
+            thread.release()
+            thread.skip_call(action)
+
+    def _rewrite(self, thread: Thread, rewrite: Rewrite) -> None:
+        if not thread.scratch[1] and thread.unused_scratch:
+            thread.scratch = thread.unused_scratch.pop()
+        address, size = thread.scratch
+        arguments, memory = lay_out(rewrite.arguments, address)
+        if len(memory) > size or self._stops_at_entry is None:
+            size = max(SCRATCH_BYTES, 2 * len(memory))
+            thread.change_call({**MMAP_ARGUMENTS, 1: size}, CPU.numbers["mmap"])
+            rewrite = Rewrite({}, partial(_on_mmap, thread, size, thread.attempt))
+        elif arguments:
+            if memory:
+                thread.write(address, memory)
+            thread.change_call(arguments)
+        thread.rewrite, thread.is_entering = rewrite, bool(self._stops_at_entry)
+
+    def _on_return(self, thread: Thread) -> None:
+        assert thread.rewrite is not None
+        result: int | None = thread.result()
+        if self._stops_at_entry is None:
+            self._stops_at_entry = thread.is_entering = result in (0, -errno.ENOSYS)
+        if thread.is_entering:
+            thread.is_entering = False
+            return
+        after, thread.rewrite = thread.rewrite.after, None
+        thread.release()
+        try:
+            result = after(result) if after and result is not None else result
+        except OSError as error:
+            result = -(error.errno or errno.EIO)
+        thread.attempt = thread.attempt + 1 if result is None else 0
+        thread.finish_call(result)
+
+
+def _on_mmap(thread: Thread, size: int, attempt: int, result: int) -> int | None:
+    if result < 0:
+        return result
+    thread.scratch, thread.attempt = (result, size), attempt - 1  # this was no attempt
+    return None
+
+
+def _message(thread: Thread) -> int:
+    value = ctypes.c_ulong()
+    ptrace(GETEVENTMSG, thread.tid, 0, ctypes.byref(value))
+    return value.value
