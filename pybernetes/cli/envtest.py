@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import sys
 
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError
@@ -14,17 +15,29 @@ from .arguments import Commands
 def add_command(commands: Commands) -> None:
     help = "Print a directory for envtest's KUBEBUILDER_ASSETS. It has etcd and kube-apiserver."
     add = commands.add("envtest", _envtest, help).add_argument
-    help = f"Kubernetes version, {releases.SUPPORTED}, such as 1.33 or 1.33.x (default: the latest)"
+    help = f"Kubernetes version, {releases.SUPPORTED}, such as 1.33 or 1.33.x;"
+    help += " others get the nearest (default: the latest)"
     add("version", nargs="?", default="", metavar="VERSION", help=help)
     help = "where to create the directory (default ~/.cache/pybernetes/envtest)"
     add("--bin-dir", metavar="DIR", help=help)
 
 
 def _envtest(arguments: argparse.Namespace) -> int:
-    try:  # setup-envtest's "!" asks for the newest patch release
-        release = releases.Release(releases.minor_of(arguments.version.removesuffix("!")))
+    version = arguments.version.removesuffix("!")  # setup-envtest's "newest patch release"
+    try:
+        minor, is_exact = releases.nearest("" if version == "latest" else version)
     except ValueError as error:
         raise ClusterError(str(error)) from error
+    release = releases.Release(minor)
+    if not is_exact:  # not an error, which Make's $(shell) would ignore
+        text = f"Kubernetes {version} cannot be emulated: using {release.name}, the nearest version"
+        print(f"Warning: {text}", file=sys.stderr)
+    if os.environ.get("USE_EXISTING_CLUSTER", "").lower() == "true":
+        print(
+            "Warning: USE_EXISTING_CLUSTER=true makes envtest ignore KUBEBUILDER_ASSETS and use the"
+            " cluster of your kubeconfig. To prevent that, run `unset USE_EXISTING_CLUSTER`.",
+            file=sys.stderr,
+        )
     cache = os.environ.get("XDG_CACHE_HOME") or "~/.cache"
     parent = data_dirs.resolve(arguments.bin_dir or f"{cache}/pybernetes/envtest")
     print(assets.write(release, parent))

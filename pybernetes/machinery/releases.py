@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 OLDEST: Final = 31
 LATEST: Final = 36
 SUPPORTED: Final = f"1.{OLDEST} to 1.{LATEST}"
+_UNSUPPORTED: Final = "Kubernetes {} is not supported; choose one of " + SUPPORTED
 
 
 @dataclass(frozen=True)
@@ -69,10 +70,19 @@ DEFAULT: Final = Release()
 
 def minor_of(version: str) -> int:
     """Parse `1.31`, `v1.31.4` or `1.31.x`; empty is the latest. Raises ValueError."""
+    minor, is_supported = nearest(version)
+    if not is_supported:
+        raise ValueError(_UNSUPPORTED.format(version))
+    return minor
+
+
+def nearest(version: str) -> tuple[int, bool]:
+    """Return the nearest supported minor version, and whether it is exact. Raises ValueError."""
     found = re.fullmatch(r"v?1\.([0-9]{1,3})(\.([0-9]+|x))?", version or DEFAULT.name)
-    if not found or not OLDEST <= int(found[1]) <= LATEST:
-        raise ValueError(f"Kubernetes {version} is not supported; choose one of {SUPPORTED}")
-    return int(found[1])
+    if not found:
+        raise ValueError(_UNSUPPORTED.format(version))
+    minor = min(max(int(found[1]), OLDEST), LATEST)
+    return minor, minor == int(found[1])
 
 
 def gate_problem(minor: int, gate: str, enabled: bool) -> str:

@@ -21,6 +21,7 @@ CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 def envtest(*arguments: object, **environ: str) -> subprocess.Popen[str]:
     command = [sys.executable, "-m", "pybernetes", "envtest", *map(str, arguments)]
+    environ.setdefault("USE_EXISTING_CLUSTER", "")
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     return subprocess.Popen(command, **pipes, text=True, env={**os.environ, **environ})
 
@@ -89,11 +90,24 @@ def test_concurrent_commands_print_one_complete_directory_per_version(tmp_path: 
     assert (first / "kubectl").readlink() == tools / "kubectl"
 
 
-def test_an_unsupported_version_prints_only_an_error(tmp_path: Path) -> None:
-    process = envtest("1.25.x", "--bin-dir", tmp_path / "bin")
+@pytest.mark.parametrize(("version", "nearest"), [("1.25.x", "1.31"), ("1.99", "1.36")])
+def test_another_version_gets_the_nearest(tmp_path: Path, version: str, nearest: str) -> None:
+    output, errors = envtest(version, "--bin-dir", tmp_path).communicate()
+    assert Path(output.strip()) == printed(envtest(nearest, "--bin-dir", tmp_path))
+    assert f"Kubernetes {version} cannot be emulated: using {nearest}" in errors
+
+
+def test_a_malformed_version_prints_only_an_error(tmp_path: Path) -> None:
+    process = envtest("new", "--bin-dir", tmp_path / "bin")
     output, errors = process.communicate()
     assert (process.returncode, output, os.listdir(tmp_path)) == (1, "", [])
-    assert "Kubernetes 1.25.x is not supported" in errors
+    assert "Kubernetes new is not supported" in errors
+
+
+def test_use_existing_cluster_gets_a_warning(tmp_path: Path) -> None:
+    output, errors = envtest("--bin-dir", tmp_path, USE_EXISTING_CLUSTER="True").communicate()
+    assert Path(output.strip()).parent == tmp_path
+    assert "`unset USE_EXISTING_CLUSTER`" in errors
 
 
 @pytest.mark.quick
