@@ -23,6 +23,7 @@ from pybernetes.cluster.spec import (
     RELEASE,
     ClusterError,
     ClusterSpec,
+    with_split_ranges,
 )
 from pybernetes.cluster.validation import validate
 from pybernetes.contracts import ingress_ports
@@ -85,7 +86,7 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     started_s, directory = time.monotonic(), container.directory
     overrides, saved = given_fields(arguments), data_dirs.mirrored(directory)
     # validate before the slow image build
-    validate(replace(saved or ClusterSpec(directory), **overrides))
+    validate(replace(saved or ClusterSpec(directory), **with_split_ranges(overrides)))
     engine.require()
     if saved is not None and not engine.has("volume", container.name):
         raise ClusterError(

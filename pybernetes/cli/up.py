@@ -18,6 +18,7 @@ from pybernetes.cluster.spec import (
     ClusterError,
     ClusterSpec,
     load,
+    with_split_ranges,
 )
 from pybernetes.machinery import releases
 from pybernetes.operations import external_etcd
@@ -162,7 +163,7 @@ def _add_network_flags(add: Add) -> None:
     )
     add("--rootless-network", metavar="MODE", help=help)
     add("--pod-cidr", metavar="CIDR", help="pod IP range, a /16 (default: a free range)")
-    help = "Service cluster IP range, a /16 (default: a free range)"
+    help = "Service cluster IP range, a /16 (default: a free range); IPV4,IPV6 for dual-stack"
     add("--service-cidr", metavar="CIDR", help=help)
     help = (
         "network that sees pod IPs instead of this machine's address, and must route them back;"
@@ -273,7 +274,7 @@ def _up(arguments: argparse.Namespace) -> int:
     name = "" if arguments.name == data_dirs.DEFAULT else arguments.name or ""
     directory = data_dir(arguments)
     before = load(directory)
-    overrides = {**_machine_fields(arguments, before), **overrides}
+    overrides = {**_machine_fields(arguments, before), **with_split_ranges(overrides)}
     etcd_files = {name: path for name in external_etcd.FLAGS if (path := getattr(arguments, name))}
     try:
         if arguments.archive is None:

@@ -204,7 +204,7 @@ def _control_plane(spec: ClusterSpec) -> list[Process]:
         f"--cluster-ca={spec.pki / 'ca.crt'}",
         f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
         f"--cluster-signing-key={spec.pki / 'ca.key'}",
-        f"--cluster-signing-duration-s={spec.certificate_lifetime_s}",
+        *spec.unless_patched(f"--cluster-signing-duration-s={spec.certificate_lifetime_s}"),
         *((f"--controllers={spec.controllers}",) if spec.controllers != "*" else ()),
         f"--load-balancer-cidr={spec.load_balancer_range}",
     )
@@ -235,7 +235,7 @@ def _proxy(spec: ClusterSpec) -> Process:
 
 def _if_local(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
     """Return the flag of a short timeout. Multi-machine clusters get Kubernetes' defaults."""
-    return () if spec.machine else (flag,)
+    return () if spec.machine else spec.unless_patched(flag)
 
 
 def _api_servers(spec: ClusterSpec) -> str:
@@ -413,7 +413,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
         *((f"--workers={workers}",) if workers or spec.is_large else ()),
         f"--etcd-servers={store_endpoints(spec)}",
-        f"--service-cidr={spec.service_cidr}",
+        f"--service-cidr={spec.service_cidrs}",
         f"--load-balancer-cidr={spec.load_balancer_range}",
         *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),
         f"--advertise-address={endpoint}",

@@ -4,6 +4,7 @@ import hashlib
 import ipaddress
 import json
 import os
+from collections.abc import Mapping
 from dataclasses import asdict, field, fields, replace
 from pathlib import Path
 from typing import Any
@@ -108,6 +109,8 @@ class ClusterSpec:
     has_own_pod_cidr: bool = False
     """Whether the user chose `pod_cidr`, so that even isolated rootless pods stay in it."""
     service_cidr: str = "10.96.0.0/16"
+    service_cidr_ipv6: str = ""
+    """The second range of --service-cidr. The API allocates from it, but nothing routes it."""
     cluster_domain: str = "cluster.local"
     name: str = ""
     """The cluster's --name; empty for a cluster that is selected by its directory."""
@@ -266,6 +269,11 @@ class ClusterSpec:
         return f"\0pybernetes-{uid}-{digest[:16]}"
 
     @property
+    def service_cidrs(self) -> str:
+        """The Service ranges, separated by a comma."""
+        return ",".join(filter(None, (self.service_cidr, self.service_cidr_ipv6)))
+
+    @property
     def dns_address(self) -> str:
         """The address of cluster DNS: the tenth Service address."""
         return str(ipaddress.ip_network(self.service_cidr)[10])
@@ -281,6 +289,12 @@ class ClusterSpec:
         has_bridge = self.nodes > 0 and (self.privileged or self.has_rootless_network)
         is_loopback = ipaddress.ip_address(self.api_address).is_loopback
         return self.node_ip(1) if has_bridge and is_loopback else self.api_address
+
+    def unless_patched(self, flag: str) -> tuple[str, ...]:
+        """Return a service's flag, unless kind's config has set its variable."""
+        suffix = flag.partition("=")[0][1:].replace("-", "_").upper()
+        is_set = self.kind_nodes and any(name.endswith(suffix) for name in self.environment)
+        return () if is_set else (flag,)
 
     def node_name(self, number: int) -> str:
         """Return the name of the Node object of node `number`, whose process is node-NUMBER."""
@@ -410,6 +424,12 @@ def save_fence(spec: ClusterSpec, server: str, epoch: int) -> None:
         (spec.data_dir / f"{FENCED}.{epoch}.{server}").hardlink_to(spec.data_dir / "cluster.json")
 
 
+def with_split_ranges(overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields that flags set, with a dual-stack --service-cidr as two fields."""
+    first, comma, second = overrides.get("service_cidr", "").partition(",")
+    return {**overrides, **({"service_cidr": first, "service_cidr_ipv6": second} if comma else {})}
+
+
 def reconcile(
     saved: ClusterSpec | None, desired: ClusterSpec, explicit_fields: frozenset[str]
 ) -> ClusterSpec:
@@ -421,16 +441,17 @@ def reconcile(
         desired = replace(desired, kubernetes_version=_next_version(saved, desired))
     if saved is None:
         return desired
-    for name in ("stores", "pod_cidr", "service_cidr", *(("nodes",) if saved.machine else ())):
+    fixed = ("stores", "pod_cidr", "service_cidr", "service_cidr_ipv6")
+    for name in (*fixed, *(("nodes",) if saved.machine else ())):
         old, new = getattr(saved, name), getattr(desired, name)
         if name in explicit_fields and new != old:
-            flag = name.replace("_", "-")
+            flag = name.removesuffix("_ipv6").replace("_", "-")
             advice = "delete the cluster with `pybernetes down --purge`"
             if name == "nodes":
                 advice = "add machines with `pybernetes join` on each"
             raise ClusterError(
-                f"--{flag}: Invalid value: {new}: this cluster was created with {old}, which"
-                f" cannot be changed; {advice}"
+                f"--{flag}: Invalid value: {new}: this cluster was created with"
+                f" {'no IPv6 range' if old == '' else old}, which cannot be changed; {advice}"
             )
     if "etcd_servers" in explicit_fields and bool(saved.etcd_servers) != bool(desired.etcd_servers):
         raise ClusterError(

@@ -151,6 +151,11 @@ def _validate_choices(spec: ClusterSpec) -> None:
 
 
 def _validate_cidrs(spec: ClusterSpec) -> None:
+    with _checking("--service-cidr", spec.service_cidrs):
+        if ":" in spec.service_cidr:
+            raise ValueError("the first range must be IPv4, since pods have no IPv6")
+        if spec.service_cidr_ipv6 and ipaddress.ip_network(spec.service_cidr_ipv6).version != 6:
+            raise ValueError("the second range must be IPv6")
     for flag, cidr in (("--pod-cidr", spec.pod_cidr), ("--service-cidr", spec.service_cidr)):
         with _checking(flag, cidr):
             if ipaddress.IPv4Network(cidr).prefixlen != 16:

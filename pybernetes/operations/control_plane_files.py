@@ -30,6 +30,7 @@ SETTINGS = (
     "ingress",
     "tls_sans",
     "etcd_servers",
+    "service_cidr_ipv6",
 )
 """The fields that control-plane machines inherit."""
 SERVICES = ("store", "apiserver", "scheduler", "controller")

@@ -104,8 +104,7 @@ async def start(
 ) -> Service:
     """Wait for the store, then serve. `join` connects this worker to the others."""
     tls, etcd_tls = _credentials(config)
-    clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
-    served = _served(config)
+    clock, ids, rng, served = cluster_clock(), SystemIds(), random.Random(), _served(config)
     etcd, caches = _storage(config, etcd_tls, served, clock, ids, tasks)
     resources.push_async_callback(etcd.close)
     worker = join(caches)
@@ -116,13 +115,14 @@ async def start(
     resources.push_async_callback((webhooks := Webhooks(caches.of, nodes, clock, rng)).close)
 
     transactor = _transactor(config, etcd, caches, worker, clock, ids, rng)
-    bare = Registry(transactor, clock, ids, None, emulation := optional.emulation(served))
+    rules = optional.emulation(served), config.ip_families
+    bare = Registry(transactor, clock, ids, None, *rules)
     bootstrap = _bootstrap(config, served, bare, caches, clock)  # its writes skip admission
     note = _webhook_events(config, bootstrap, clock, tasks)
     served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted, note)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers, note)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry = Registry(transactor, clock, ids, admission, emulation)
+    registry = Registry(transactor, clock, ids, admission, *rules)
     _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
@@ -132,7 +132,7 @@ async def start(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
     roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
-    addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidr)
+    addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidrs)
     seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
     await (compacting_if_full(etcd, reader.forget, seed) if config.compacts else seed())
 
@@ -330,7 +330,7 @@ def _access_control(
         minor=config.release.minor,
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
-        is_rootless=ip_network(config.service_cidr).is_loopback,
+        is_rootless=ip_network(config.service_cidrs[0]).is_loopback,
         configurations=read_configurations(config.admission_control_config_file),
         make_namespace=lambda name: make_namespace(webhooks.resources, registry(), name),
         webhooks=webhooks,
@@ -401,7 +401,7 @@ def _bootstrap(
         registry,
         caches,
         clock,
-        service_cidr=config.service_cidr,
+        service_cidr=config.service_cidrs[0],
         advertise_address=config.advertise_address if is_only_endpoint else "",
         advertise_port=config.advertise_port,
         has_default_class=config.addons,

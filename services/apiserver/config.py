@@ -95,7 +95,7 @@ class Config(FlowControlOptions):
     )
     service_cidr: str = option(
         "10.96.0.0/16",
-        "IP range for the cluster IPs of Services",
+        "IP range for the cluster IPs of Services, or one of each IP family, separated by a comma",
         alias="--service-cluster-ip-range",
     )
     load_balancer_cidr: str = option(
@@ -159,9 +159,10 @@ class Config(FlowControlOptions):
         for name, value in _translated(self).items():
             object.__setattr__(self, name, value)
         with checking("--service-cidr", self.service_cidr):
-            if "," in self.service_cidr:
-                raise ValueError("dual-stack is not supported; give one range")
-            ipaddress.ip_network(self.service_cidr)
+            if len(set(self.ip_families)) < len(self.ip_families):
+                raise ValueError("must have at most one range of each IP family")
+            if any(ipaddress.ip_network(each).num_addresses == 1 for each in self.service_cidrs):
+                raise ValueError("a range has no room for Services")
         if self.load_balancer_cidr:
             with checking("--load-balancer-cidr", self.load_balancer_cidr):
                 ipaddress.ip_network(self.load_balancer_cidr)
@@ -200,6 +201,17 @@ class Config(FlowControlOptions):
     def release(self) -> releases.Release:
         """The emulated release. Raises ValueError."""
         return releases.parse(self.emulated_version, self.feature_gates)
+
+    @property
+    def service_cidrs(self) -> tuple[str, ...]:
+        """The Service ranges in canonical form, the primary one first. Raises ValueError."""
+        texts = self.service_cidr.split(",")
+        return tuple(str(ipaddress.ip_network(each.strip())) for each in texts)
+
+    @property
+    def ip_families(self) -> tuple[str, ...]:
+        """The families of `service_cidrs`."""
+        return tuple("IPv6" if ":" in each else "IPv4" for each in self.service_cidrs)
 
     @property
     def components(self) -> Mapping[str, Endpoint]:

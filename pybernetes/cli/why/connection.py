@@ -156,12 +156,12 @@ class _Evaluator:
             services = (await self._client.list(Service)).items
         except Forbidden:
             services = (await self._client.list(Service, client.namespace)).items
-            is_known = any(each.spec.cluster_ip == address for each in services)
+            is_known = any(address in each.spec.cluster_ips for each in services)
             if not is_known and IPv4Address(address) in self._service_cidr:
                 raise
         for service in services:
             balanced = (each.ip for each in service.status.load_balancer.ingress)
-            if address in (service.spec.cluster_ip, *service.spec.external_ips, *balanced):
+            if address in (*service.spec.cluster_ips, *service.spec.external_ips, *balanced):
                 return await self._service(client, service, port)
             for each in service.spec.ports:
                 is_same = port[:2] == (each.node_port, each.protocol or TCP)

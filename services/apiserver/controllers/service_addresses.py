@@ -3,6 +3,7 @@
 Source: KEP-1880; Kubernetes pkg/controlplane/controller/defaultservicecidr.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.component.clock import Clock
@@ -47,11 +48,15 @@ def ready_cidrs(caches: Caches) -> tuple[str, ...]:
 
 
 async def ensure_addresses(
-    resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
+    resources: ServedResources,
+    registry: Registry,
+    caches: Caches,
+    clock: Clock,
+    cidrs: Sequence[str],
 ) -> None:
     """Ensure the default ServiceCIDR, and an IPAddress for each allocated ClusterIP."""
     with skipped_on_error("default ServiceCIDR"):
-        await _ensure_default_cidr(resources, registry, caches, clock, cidr)
+        await _ensure_default_cidr(resources, registry, caches, clock, cidrs)
     with skipped_on_error("IPAddresses of Services"):
         await _record_missing(resources, registry, caches)
 
@@ -63,7 +68,11 @@ def _stored(resources: ServedResources, resource: Resource) -> ResourceType:
 
 
 async def _ensure_default_cidr(
-    resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
+    resources: ServedResources,
+    registry: Registry,
+    caches: Caches,
+    clock: Clock,
+    cidrs: Sequence[str],
 ) -> None:
     """Create the default ServiceCIDR if it is missing, and wait until it is Ready."""
     resource_type = _stored(resources, SERVICE_CIDRS)
@@ -73,13 +82,18 @@ async def _ensure_default_cidr(
             "apiVersion": SERVICE_CIDRS.api_version,
             "kind": SERVICE_CIDRS.kind,
             "metadata": {"name": DEFAULT_CIDR},
-            "spec": {"cidrs": [cidr]},
+            "spec": {"cidrs": list(cidrs)},
         }
         with suppress(AlreadyExists):
             await registry.create(resource_type, "", tree, Options())
         await caches.fresh()
     existing = caches.of(SERVICE_CIDRS).get(key)
     service_cidr = existing.tree() if existing else None
+    if service_cidr and len(cidrs) > 1 and service_cidr["spec"]["cidrs"] == [cidrs[0]]:
+        service_cidr["spec"]["cidrs"] = list(cidrs)  # the cluster becomes dual-stack
+        with suppress(Conflict):
+            await registry.update(resource_type, "", DEFAULT_CIDR, service_cidr, Options())
+        await caches.fresh()
     if service_cidr is None or trees.items(service_cidr, "status.conditions"):
         return  # without conditions, its creator may have crashed or be starting concurrently
     service_cidr["status"] = {
@@ -98,7 +112,7 @@ async def _ensure_default_cidr(
             resource_type, "", DEFAULT_CIDR, service_cidr, Options(), subresource="status"
         )
     await caches.fresh()
-    log.info("allocating Service IPs", cidr=cidr)
+    log.info("allocating Service IPs", cidr=",".join(cidrs))
 
 
 async def _record_missing(resources: ServedResources, registry: Registry, caches: Caches) -> None:

@@ -73,6 +73,8 @@ class Context:
     """The authenticated user; None for the API server's own writes."""
     release: Release = DEFAULT
     """The emulated release; only set for a create."""
+    ip_families: tuple[str, ...] = ("IPv4",)
+    """The families of the cluster's Service ranges; the first is the default."""
 
 
 OBJECT_METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences", "generation")

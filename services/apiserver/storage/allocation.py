@@ -96,13 +96,8 @@ class Allocation:
         if new is None:
             transaction.deletes.extend(sorted(allocated))
             return
-        cidrs = self._cidrs()  # as in Kubernetes, a further ServiceCIDR adds no IP family
-        family = "IPv6" if cidrs and all(":" in cidr for cidr in cidrs) else "IPv4"
-        if causes := list(service_rules.validate_families(new, old, family)):
-            raise errors.invalid(resource, trees.name_of(new), causes)
         if services.needs_cluster_ip(new):
-            new.setdefault("spec", {}).setdefault("ipFamilies", [family])
-        self._allocate_address(new, allocated, resource, claims)
+            self._allocate_addresses(new, old, allocated, resource, claims)
         self._allocate_ports(new, allocated, resource, claims)
         self._allocate_health_port(new, allocated, resource, claims)
         needed = dict(self._claims_of(new))
@@ -111,23 +106,25 @@ class Allocation:
             transaction.puts[key] = needed[key]()
         transaction.deletes.extend(sorted(allocated.keys() - needed.keys()))
 
-    def _allocate_address(
+    def _allocate_addresses(
         self,
         new: Json,
+        old: Json | None,
         allocated: Container[str],
         resource: Resource,
         claims: tuple[Container[str], ...],
     ) -> None:
-        if not services.needs_cluster_ip(new):
-            return
         used = _Claimed(lambda address: address_key(str(address)), *claims)
-        ranges = _ranges(self._cidrs())
-        address = trees.text(new, "spec.clusterIP")
-        if not address:
-            services.set_cluster_ip(new, self._free_address(ranges, used))
-        elif address_key(address) not in allocated and (reason := _problem(address, ranges, used)):
-            cause = checks.invalid("spec.clusterIPs", [address], reason)
-            raise errors.invalid(resource, trees.name_of(new), [cause])
+        addresses, families = (trees.items(new, f"spec.{x}") for x in ("clusterIPs", "ipFamilies"))
+        for address in (each for each in addresses if address_key(each) not in allocated):
+            if reason := _problem(address, _ranges(self._cidrs(), ips.family(address)), used):
+                cause = checks.invalid("spec.clusterIPs", addresses, reason)
+                raise errors.invalid(resource, trees.name_of(new), [cause])
+        # Earlier releases stored Services with two families and one address.
+        if not addresses or families != trees.items(old, "spec.ipFamilies"):
+            for family in families[len(addresses) :]:
+                addresses = [*addresses, self._free_address(_ranges(self._cidrs(), family), used)]
+                services.set_cluster_ip(new, *addresses)
 
     def _free_address(self, ranges: Sequence[ClusterIps], used: Container[str]) -> str:
         for each in ranges:
@@ -238,8 +235,8 @@ def parent_of(service: Json) -> Json:
 
 
 @lru_cache(maxsize=16)
-def _ranges(cidrs: tuple[str, ...]) -> tuple[ClusterIps, ...]:
-    return tuple(ClusterIps(cidr) for cidr in cidrs)
+def _ranges(cidrs: tuple[str, ...], family: str) -> tuple[ClusterIps, ...]:
+    return tuple(ClusterIps(cidr) for cidr in cidrs if (":" in cidr) == (family == "IPv6"))
 
 
 def _problem(address: str, ranges: Sequence[ClusterIps], used: Container[str]) -> str:

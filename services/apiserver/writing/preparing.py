@@ -70,7 +70,14 @@ def _admission_options(manager: str, validation: FieldValidation, *, dry_run: bo
 class Preparer:
     """Defaults and validates objects of any resource before they are stored."""
 
-    def __init__(self, clock: Clock, ids: Ids, emulation: "Emulation | None" = None) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        ids: Ids,
+        emulation: "Emulation | None" = None,
+        ip_families: tuple[str, ...] = ("IPv4",),
+    ) -> None:
+        self._ip_families = ip_families
         self._emulation = emulation
         self._release = emulation.release if emulation else DEFAULT
         self.ownership = Ownership(clock)
@@ -117,7 +124,9 @@ class Preparer:
             entries = self.ownership.created(served, new, options.manager)
         meta.prepare_metadata_for_create(new, resource, namespace, now, self._ids)
         set_managed_fields(new, entries)
-        context = Context(now=now, user=options.user, release=self._release)
+        context = Context(
+            now=now, user=options.user, release=self._release, ip_families=self._ip_families
+        )
         self._drop(served, new)
         strategy.prepare_for_create(new, context)
         self._drop(served, new)
@@ -153,7 +162,9 @@ class Preparer:
         sent_entries = trees.at(new, "metadata.managedFields")
         strategy.default(new)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
-        context = Context(now=self._clock.now(), subresource=subresource)
+        context = Context(
+            now=self._clock.now(), subresource=subresource, ip_families=self._ip_families
+        )
         self._drop(served, new, old)
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)

@@ -67,10 +67,11 @@ class Registry:
         ids: Ids,
         admission: Chain | None = None,
         emulation: "Emulation | None" = None,
+        ip_families: tuple[str, ...] = ("IPv4",),
     ) -> None:
         self._transactor = transactor
         self._clock = clock
-        self._preparer = Preparer(clock, ids, emulation)
+        self._preparer = Preparer(clock, ids, emulation, ip_families)
         self._admission = admission or Chain()
 
     def has_admission(self, verb: str, resource: Resource, subresource: str) -> bool:

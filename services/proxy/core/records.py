@@ -13,6 +13,7 @@ from typing import NamedTuple
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.primitives.memo import memoized
+from pybernetes.rules import cluster_ips
 
 from . import wire
 
@@ -68,7 +69,7 @@ def pointers_of(
 ) -> Iterator[tuple[bytes, str]]:
     """Yield each address of a Service and of its endpoints, with the name of its PTR record."""
     if service.spec.type != "ExternalName":
-        if address := packed(service.spec.cluster_ip):
+        if address := _cluster_ip(service):
             yield address, fqdn
         for _, host, address in _endpoints(service, slices, fqdn):
             yield address, host
@@ -91,6 +92,10 @@ def packed(address: str) -> bytes:
         return b""
 
 
+def _cluster_ip(service: Service) -> bytes:
+    return packed(cluster_ips.preferred(service.spec.cluster_ip, service.spec.cluster_ips))
+
+
 def _alias(external_name: str, fqdn: str) -> dict[bytes, RecordSets]:
     try:
         cname = wire.record(wire.CNAME, TTL_S, wire.encode_name(external_name))
@@ -103,7 +108,7 @@ def _targets(
     service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
 ) -> Iterator[tuple[str, _Target]]:
     """Yield each DNS name with one of its target addresses and ports."""
-    if cluster_ip := packed(service.spec.cluster_ip):
+    if cluster_ip := _cluster_ip(service):
         yield fqdn, _Target(fqdn, cluster_ip)
         for port in service.spec.ports:
             yield from _with_port(

@@ -16,6 +16,7 @@ from pybernetes.api.core_v1 import Service, ServicePort
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.contracts import published_ports
 from pybernetes.machinery import well_known
+from pybernetes.rules import cluster_ips
 
 from .endpoints import Endpoints
 from .nodes import HOST, Nodes
@@ -102,14 +103,15 @@ class ServiceRoutes:
     def _cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
         spec, clients = self._service.spec, endpoints.cluster(self._nodes.local_names)
         is_local = spec.internal_traffic_policy == "Local"
-        is_outside_service_cidr = _parse_ipv4(spec.cluster_ip) not in self._networks.services
+        address = cluster_ips.preferred(spec.cluster_ip, spec.cluster_ips)
+        is_outside_service_cidr = _parse_ipv4(address) not in self._networks.services
         origin = Origin.EXTERNAL if is_outside_service_cidr else Origin.CLUSTER
         if is_local or endpoints.has_hints:
             self.uses_nodes = True
             by_client = self._by_client(endpoints.local if is_local else endpoints.cluster)
-            self._add(Rank.ALLOCATED, port, spec.cluster_ip, port.port, by_client, origin)
+            self._add(Rank.ALLOCATED, port, address, port.port, by_client, origin)
         else:
-            self._add(Rank.ALLOCATED, port, spec.cluster_ip, port.port, clients, origin)
+            self._add(Rank.ALLOCATED, port, address, port.port, clients, origin)
 
     def _node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
         for name, node in self._nodes.by_name.items():
@@ -217,7 +219,8 @@ class ServiceRoutes:
 
 def _is_proxied(service: Service) -> bool:
     spec, labels = service.spec, service.metadata.labels
-    if spec.type == "ExternalName" or spec.cluster_ip in ("", "None") or ":" in spec.cluster_ip:
+    address = cluster_ips.preferred(spec.cluster_ip, spec.cluster_ips)
+    if spec.type == "ExternalName" or address in ("", "None") or ":" in address:
         return False
     return well_known.PROXY_NAME not in labels and well_known.HEADLESS not in labels
 

@@ -1,8 +1,7 @@
 """Validation of a Service by its type, and of the fields that are immutable on update.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateService,
-ValidateServiceClusterIPsRelatedFields, ValidateServiceUpdate), and initIPFamilies of the Service
-registry.
+ValidateServiceClusterIPsRelatedFields, ValidateServiceUpdate).
 """
 
 from collections.abc import Sequence
@@ -19,12 +18,12 @@ from .probes import validate_port_reference
 
 HEADLESS = "None"
 TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
+FAMILIES = ("IPv4", "IPv6")
 WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 
 _AFFINITIES = ("ClientIP", "None")
 _AFFINITY_TIMEOUT_MAX_S = 86_400
 _POLICIES = ("Cluster", "Local")
-_FAMILIES = ("IPv4", "IPv6")
 _FAMILY_POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
 _DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _ADDRESSES_MAX = 2
@@ -77,7 +76,7 @@ def validate_service(service: Json) -> Causes:
     yield from checks.labels("spec.selector", trees.members(spec, "selector"))
     yield from _validate_affinity(spec)
     if kind != "ExternalName":
-        yield from _validate_addresses(spec)
+        yield from validate_addresses(spec)
     for path, address in trees.indexed(spec, "externalIPs", "spec."):
         errors = list(ips.address(path, address))
         yield from errors or ips.reachable(path, address)
@@ -92,7 +91,7 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     """Forbid changing cluster IPs and IP families, except to add or release the secondary one."""
     kinds = (type_of(new), type_of(old))
     are_headless = (is_headless(new), is_headless(old))
-    if "ExternalName" not in kinds and not any(_validate_addresses(trees.members(new, "spec"))):
+    if "ExternalName" not in kinds and not any(validate_addresses(trees.members(new, "spec"))):
         if are_headless != (True, True):
             yield from _validate_dual_stack_update(new, old, "clusterIPs", "clusterIP")
         if not any(are_headless):
@@ -105,48 +104,6 @@ def validate_service_update(new: Json, old: Json) -> Causes:
         after, before = (trees.count(each, "spec.healthCheckNodePort") for each in (new, old))
         if after != before:
             yield checks.forbidden("spec.healthCheckNodePort", checks.IMMUTABLE)
-
-
-def validate_families(new: Json, old: Json | None, configured: str) -> Causes:
-    """Validate IP families for a single-stack cluster of the `configured` family.
-
-    An update that leaves the families unchanged passes, since earlier releases stored such
-    Services.
-    """
-    spec, before = trees.members(new, "spec"), trees.members(old, "spec")
-    is_unchanged = all(spec.get(key) == before.get(key) for key in ("ipFamilies", "ipFamilyPolicy"))
-    if (
-        is_unchanged
-        and trees.items(spec, "clusterIPs")[1:] == trees.items(before, "clusterIPs")[1:]
-    ):
-        return
-    if causes := list(_family_conflicts(spec, before, configured)):
-        yield from causes
-    elif not is_headless(new) or spec.get("selector"):
-        if spec.get("ipFamilyPolicy") == "RequireDualStack":
-            text = "this cluster is not configured for dual-stack services"
-            yield checks.invalid("spec.ipFamilyPolicy", "RequireDualStack", text)
-        for path, family in trees.indexed(spec, "ipFamilies", "spec."):
-            if family == "IPv6" != configured:  # IPv4 is every Service's default
-                yield checks.invalid(path, family, "not configured on this cluster")
-
-
-def _family_conflicts(spec: Json, before: Json, configured: str) -> Causes:
-    """Check clusterIPs and ipFamilies against ipFamilyPolicy and the cluster's IP family."""
-    field, policy = "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy")
-    addresses, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
-    if policy == "SingleStack":
-        for values, label in ((addresses, "cluster IPs"), (families, "IP families")):
-            if len(values) > 1:
-                text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {label}"
-                yield checks.invalid(field, policy, f"{text} are specified")
-    elif 0 < len(families) < len(trees.items(before, "ipFamilies")):
-        text = "must be 'SingleStack' to release the secondary IP family"
-        yield checks.invalid(field, policy, text)
-    for index, address in enumerate(addresses):
-        if index >= len(families) and ips.family(address) == "IPv6" != configured:
-            text = "IPv6 is not configured on this cluster"
-            yield checks.invalid(f"spec.clusterIPs[{index}]", addresses, text)
 
 
 def validate_balancer_status(service: Json) -> Causes:
@@ -207,7 +164,8 @@ def _validate_affinity(spec: Json) -> Causes:
         yield checks.invalid(f"{field}.clientIP.timeoutSeconds", seconds, text)
 
 
-def _validate_addresses(spec: Json) -> Causes:
+def validate_addresses(spec: Json) -> Causes:
+    """Validate the cluster IPs and IP families against each other."""
     field, single = "spec.clusterIPs", spec.get("clusterIP") or ""
     cluster_ips, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
     if single and not cluster_ips:
@@ -217,8 +175,8 @@ def _validate_addresses(spec: Json) -> Causes:
     elif cluster_ips and not single:
         yield checks.invalid(field, cluster_ips, "must be empty when `clusterIP` is not specified")
     for index, family in enumerate(families):
-        if family not in _FAMILIES:
-            yield checks.not_supported(f"spec.ipFamilies[{index}]", family, _FAMILIES)
+        if family not in FAMILIES:
+            yield checks.not_supported(f"spec.ipFamilies[{index}]", family, FAMILIES)
         if family in families[:index]:
             yield checks.duplicate(f"spec.ipFamilies[{index}]", family)
     yield from checks.one_of("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES)
@@ -232,7 +190,7 @@ def _validate_addresses(spec: Json) -> Causes:
         text = "may specify no more than one IP for each IP family"
         yield checks.invalid(field, cluster_ips, text)
     for index, (address, family) in enumerate(zip(cluster_ips, families, strict=False)):
-        if family in _FAMILIES and ips.family(address) != family:
+        if family in FAMILIES and ips.family(address) != family:
             text = f"expected an {family} value as indicated by `ipFamilies[{index}]`"
             yield checks.invalid(f"{field}[{index}]", address, text)
 
@@ -317,7 +275,7 @@ def _validate_traffic(service: Json) -> Causes:
 
 
 def _validate_dual_stack_update(new: Json, old: Json, key: str, single: str) -> Causes:
-    """The primary value is immutable; releasing the secondary one requires SingleStack."""
+    """Values are immutable, but a secondary one may be added or released."""
     field = f"spec.{key}"
     after, before = trees.items(new, field), trees.items(old, field)
     if len(after) == len(before):
@@ -332,7 +290,3 @@ def _validate_dual_stack_update(new: Json, old: Json, key: str, single: str) -> 
         yield checks.invalid(
             f"{field}[0]", trees.items(new, "spec.clusterIPs"), _IMMUTABLE_ONCE_SET
         )
-    policy = trees.at(new, "spec.ipFamilyPolicy")
-    if len(before) > len(after) == 1 and policy != "SingleStack":
-        text = f"must be set to 'SingleStack' when releasing the secondary {single}"
-        yield checks.invalid("spec.ipFamilyPolicy", policy, text)

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator
 
-from pybernetes.machinery import names
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery import errors, names
+from pybernetes.machinery.resource import Json, Resource
 
 from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy, keep, selectable
-from ..rules import ips
 from ..rules.checks import Causes
+from . import service_families
 from .service_rules import (
     HEADLESS,
     WITH_NODE_PORTS,
@@ -23,6 +23,7 @@ from .service_rules import (
 )
 
 AFFINITY_TIMEOUT_S = 10_800
+_SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
 
 
 def needs_cluster_ip(service: Json) -> bool:
@@ -38,11 +39,11 @@ def needs_node_ports(service: Json) -> bool:
     return kind == "NodePort"
 
 
-def set_cluster_ip(service: Json, address: str) -> None:
-    """Set the allocated cluster IP, in place."""
+def set_cluster_ip(service: Json, *addresses: str) -> None:
+    """Set the allocated cluster IPs, in place."""
     spec = trees.ensure(service, "spec")
-    spec["clusterIP"] = address
-    spec["clusterIPs"] = [address]
+    spec["clusterIP"] = addresses[0]
+    spec["clusterIPs"] = list(addresses)
 
 
 def ports_without_node_port(service: Json) -> Iterator[Json]:
@@ -144,7 +145,7 @@ class Services(Strategy):
         spec = trees.ensure(obj, "spec")
         if spec.get("clusterIP") and not spec.get("clusterIPs"):
             spec["clusterIPs"] = [spec["clusterIP"]]
-        _default_families(obj, {})
+        _default_families(obj, {}, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Keep allocated values that the update omits; drop fields that the new type does
@@ -154,19 +155,19 @@ class Services(Strategy):
         if ctx.subresource:
             return
         spec, old_spec = trees.ensure(new, "spec"), trees.members(old, "spec")
-        _drop_disabled_fields(new, old)
         if type_of(new) != "ExternalName" and type_of(old) != "ExternalName":
-            for key in ("clusterIP", "ipFamilies", "ipFamilyPolicy"):
+            for key in ("clusterIP", "clusterIPs", "ipFamilyPolicy"):
                 if not spec.get(key):
                     keep(spec, old_spec, key)
-            _sync_cluster_ips(spec, old_spec)
+        _sync_cluster_ips(spec, old_spec)
+        _drop_disabled_fields(new, old)
         if needs_node_ports(new) and needs_node_ports(old):
             _keep_node_ports(new, old)
         if has_health_port(new) and has_health_port(old) and not spec.get("healthCheckNodePort"):
             keep(spec, old_spec, "healthCheckNodePort")
         if type_of(new) != "LoadBalancer" and trees.at(new, "status.loadBalancer"):
             new["status"] = {**new["status"], "loadBalancer": {}}
-        _default_families(new, old_spec)
+        _default_families(new, old, ctx)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the topology annotations."""
@@ -212,33 +213,18 @@ def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
     is_unchanged = spec.get("clusterIP") == old_spec.get("clusterIP")
     if is_unchanged and not spec.get("clusterIPs"):
         keep(spec, old_spec, "clusterIPs")
-    elif not is_unchanged and spec.get("clusterIPs") in (None, [], old_spec.get("clusterIPs")):
-        spec["clusterIPs"] = [spec["clusterIP"]] if spec.get("clusterIP") else []
-
-
-def _default_families(service: Json, old_spec: Json) -> None:
-    """Default the IP families: a headless Service without a selector has both.
-
-    ipFamilies is not defaulted from an IPv6 address, because `validate_families` reports the two
-    cases differently.
-    """
-    spec = trees.ensure(service, "spec")
-    if type_of(service) == "ExternalName":
-        return
-    addresses = trees.items(spec, "clusterIPs")
-    is_selectorless = addresses == [HEADLESS] and not spec.get("selector")
-    if not spec.get("ipFamilyPolicy"):
-        spec["ipFamilyPolicy"] = "RequireDualStack" if is_selectorless else "SingleStack"
-    if not spec.get("ipFamilies") and not (addresses and ips.family(addresses[0]) == "IPv6"):
-        spec["ipFamilies"] = ["IPv4"]
-    if spec["ipFamilyPolicy"] == "SingleStack":
-        for key in ("clusterIPs", "ipFamilies"):
-            if spec.get(key) and spec[key] == old_spec.get(key):
-                spec[key] = spec[key][:1]
-    elif is_selectorless and len(spec["ipFamilies"]) == 1 >= len(
-        trees.items(old_spec, "ipFamilies")
+    elif not is_unchanged and trees.items(spec, "clusterIPs") == trees.items(
+        old_spec, "clusterIPs"
     ):
-        spec["ipFamilies"] = [*dict.fromkeys([*spec["ipFamilies"], "IPv4", "IPv6"])]
+        spec.pop("clusterIPs", None)
+        if spec.get("clusterIP"):
+            spec["clusterIPs"] = [spec["clusterIP"]]
+
+
+def _default_families(service: Json, old: Json, ctx: Context) -> None:
+    """Raises Invalid: as in Kubernetes, these errors come before those of validation."""
+    if causes := list(service_families.default(service, old, ctx.ip_families)):
+        raise errors.invalid(_SERVICES, trees.name_of(service), causes)
 
 
 def _keep_node_ports(new: Json, old: Json) -> None:

@@ -107,6 +107,8 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
     pool = observed.pool
     if pool is None:
         return ""
+    if service.spec.ip_families == ("IPv6",):
+        raise _NoAddress("the load balancer has only IPv4 addresses, and the Service is IPv6 only")
     if observed.is_contested:
         raise _NoAddress("another controller keeps removing the address; leaving the Service to it")
     if requested := service.spec.load_balancer_ip:

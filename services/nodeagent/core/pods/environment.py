@@ -24,6 +24,7 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import cluster_ips
 
 from .env_files import value_of
 
@@ -294,7 +295,8 @@ def service_variables(services: Iterable[Service], namespace: str | None) -> dic
     """Return the variables for the `kubernetes` Service, and for a namespace's if one is given."""
     variables: dict[str, str] = {}
     for service in services:
-        meta, ip = service.metadata, service.spec.cluster_ip
+        meta = service.metadata
+        ip = cluster_ips.preferred(service.spec.cluster_ip, service.spec.cluster_ips)
         master = meta.namespace == "default" and meta.name == "kubernetes"
         if ip in ("", "None") or not (meta.namespace == namespace or master):
             continue
@@ -305,14 +307,15 @@ def service_variables(services: Iterable[Service], namespace: str | None) -> dic
         variables[f"{prefix}_SERVICE_HOST"] = ip
         variables[f"{prefix}_SERVICE_PORT"] = str(ports[0].port)
         first = ports[0].protocol.lower() or "tcp"
-        variables[f"{prefix}_PORT"] = f"{first}://{ip}:{ports[0].port}"
+        host = f"[{ip}]" if ":" in ip else ip
+        variables[f"{prefix}_PORT"] = f"{first}://{host}:{ports[0].port}"
         for port in ports:
             protocol = port.protocol or "TCP"
             if port.name:
                 port_name = port.name.upper().replace("-", "_")
                 variables[f"{prefix}_SERVICE_PORT_{port_name}"] = str(port.port)
             base = f"{prefix}_PORT_{port.port}_{protocol}"
-            variables[base] = f"{protocol.lower()}://{ip}:{port.port}"
+            variables[base] = f"{protocol.lower()}://{host}:{port.port}"
             variables[f"{base}_PROTO"] = protocol.lower()
             variables[f"{base}_PORT"] = str(port.port)
             variables[f"{base}_ADDR"] = ip

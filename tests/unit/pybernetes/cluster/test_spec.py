@@ -66,6 +66,8 @@ def test_a_damaged_or_newer_cluster_file_is_refused(
         ({"nodes": 0}, "--nodes: Invalid value: 0: must be 1 to 200"),
         ({"runtime": "vm"}, '--runtime: Unsupported value: "vm"'),
         ({"pod_cidr": "10.0.0.0/24"}, "--pod-cidr: Invalid value: '10.0.0.0/24': must be a /16"),
+        ({"service_cidr": "fd00::/112"}, "--service-cidr: Invalid value: 'fd00::/112': the first"),
+        ({"service_cidr_ipv6": "10.1.0.0/16"}, "--service-cidr: Invalid value: '10.96.0.0/16,10.1"),
         ({"service_cidr": "x"}, "--service-cidr: Invalid value: 'x'"),
     ],
 )

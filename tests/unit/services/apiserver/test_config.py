@@ -55,7 +55,7 @@ def test_kube_apiserver_value_formats_are_accepted() -> None:
     [
         ("--etcd-servers=https://a:2379", "https requires --etcd-ca"),
         ("--etcd-servers=http://a:2379 --etcd-cafile=a", "http cannot be used with --etcd-ca"),
-        ("--service-cluster-ip-range=10.0.0.0/16,fd00::/108", "dual-stack is not supported"),
+        ("--service-cluster-ip-range=10.0.0.0/16,10.1.0.0/16", "at most one range of each"),
         ("--service-cluster-ip-range=ten", "--service-cidr: Invalid value: 'ten'"),
         ("--service-node-port-range=a-b", "--node-port-range: Invalid value: 'a-b'"),
         ("--listen=6443", "--listen: Invalid value: '6443': must be host:port"),

@@ -11,7 +11,7 @@ from pybernetes.component.ids import SequentialIds
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.services.apiserver.core import meta
-from pybernetes.services.apiserver.core.resources import endpointslices, pods, service_rules
+from pybernetes.services.apiserver.core.resources import endpointslices, pods
 from pybernetes.services.apiserver.core.warnings import object_warnings
 from pybernetes.services.apiserver.core.writing import convert
 from tests.support.writes import (
@@ -19,7 +19,6 @@ from tests.support.writes import (
     NOW,
     create,
     create_errors,
-    format_causes,
     pod_template,
     update,
     update_errors,
@@ -83,17 +82,20 @@ def pod(**spec: Any) -> Json:
 def test_new_service_ip_families_must_be_configured_in_the_cluster(
     spec: Json, causes: list[str]
 ) -> None:
-    service = create("Service", spec={"ports": [{"port": 80}], **spec})
-    assert format_causes(service_rules.validate_families(service, None, "IPv4")) == causes
-    assert format_causes(service_rules.validate_families(service, service, "IPv4")) == []
+    assert create_errors("Service", spec={"ports": [{"port": 80}], **spec}) == causes
+
+
+def test_a_service_keeps_ip_families_that_the_cluster_lacks() -> None:
+    old = create("Service", spec={"ports": [{"port": 80}], "clusterIP": "10.0.0.1"})
+    old["spec"].update(ipFamilies=["IPv4", "IPv6"], ipFamilyPolicy="RequireDualStack")
+    assert update(old, labelled)["spec"] == old["spec"]
 
 
 def test_only_single_stack_releases_the_second_family_of_a_headless_service() -> None:
     old = create("Service", spec={"clusterIP": "None"})
     single = update(old, lambda obj: obj["spec"].update(ipFamilyPolicy="SingleStack"))
     assert single["spec"]["ipFamilies"] == ["IPv4"]
-    reduced = update(old, lambda obj: obj["spec"].update(ipFamilies=["IPv4"]))
-    assert format_causes(service_rules.validate_families(reduced, old, "IPv4")) == [
+    assert update_errors(old, lambda obj: obj["spec"].update(ipFamilies=["IPv4"])) == [
         "spec.ipFamilyPolicy: Invalid value: \"RequireDualStack\": must be 'SingleStack' to "
         "release the secondary IP family"
     ]

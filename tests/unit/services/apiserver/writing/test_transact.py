@@ -309,7 +309,7 @@ async def test_events_share_a_lease_that_is_replaced_when_lost(world: World) -> 
 
 
 def service(name: str, **spec: object) -> Json:
-    return tree(SERVICES, name, spec={"ports": [{"port": 80}], **spec})
+    return tree(SERVICES, name, spec={"ports": [{"port": 80}], "ipFamilies": ["IPv4"], **spec})
 
 
 async def write_service(world: World, new: Json) -> Json:
@@ -372,6 +372,7 @@ async def test_just_released_ip_and_port_can_be_allocated(world: World) -> None:
     requested = {
         "type": "NodePort",
         "clusterIP": "10.0.0.9",
+        "clusterIPs": ["10.0.0.9"],
         "ports": [{"port": 1, "nodePort": 30001}],
     }
     await write_service(world, service("old", **requested))

@@ -175,3 +175,9 @@ def test_ports_are_published_on_loopback_or_on_an_address_of_this_machine() -> N
     assert [x.reason for x in table.refusals] == [
         "pybernetes.io/publish: the Service has no port 443"
     ]
+
+
+def test_only_the_ipv4_address_of_a_dual_stack_service_is_routed() -> None:
+    ipv6_first = service(clusterIP="fd00::1", clusterIPs=["fd00::1", WEB.address])
+    assert compiled(ipv6_first).routes == compiled(service()).routes
+    assert compiled(service(clusterIP="fd00::1", clusterIPs=["fd00::1"])).routes == {}

@@ -460,3 +460,9 @@ def test_node_names_without_dots_resolve_while_their_nodes_exist() -> None:
     assert isinstance(verdict("example.com"), Forward)
     dns_zone.update_nodes({})
     assert isinstance(verdict("Node-1"), Forward)
+
+
+def test_a_dual_stack_service_has_only_its_routed_address() -> None:
+    dns_zone = zone(service("db", clusterIP="fd00::1", clusterIPs=["fd00::1", "10.96.0.20"]))
+    assert answers(dns_zone, "db.shop.svc.cluster.local") == ["10.96.0.20"]
+    assert negative_rcode(dns_zone, "db.shop.svc.cluster.local", "AAAA") == "NOERROR"

@@ -133,17 +133,18 @@ def test_type_change_drops_fields_that_the_new_type_lacks() -> None:
 def test_cluster_ip_is_immutable_and_downgrade_needs_single_stack() -> None:
     both = ["10.0.0.1", "fd00::1"]
     dual: Json = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "PreferDualStack"}
-    old = service(clusterIP=both[0], clusterIPs=both, **dual)
+    old = service(clusterIP=both[0])
+    old["spec"].update(clusterIPs=both, **dual)
     single: Json = {"clusterIPs": both[:1], "ipFamilies": ["IPv4"]}
     assert update_errors(old, set_spec(**single, ipFamilyPolicy="SingleStack")) == []
     assert update_errors(old, set_spec(**single)) == [
-        "spec.ipFamilyPolicy: Invalid value: \"PreferDualStack\": must be set to 'SingleStack' "
-        f"when releasing the secondary {field}"
-        for field in ("clusterIP", "ipFamily")
+        "spec.ipFamilyPolicy: Invalid value: \"PreferDualStack\": must be 'SingleStack' "
+        f"to release the secondary {field}"
+        for field in ("cluster IP", "IP family")
     ]
-    moved = set_spec(clusterIP="10.0.0.2", clusterIPs=["10.0.0.2", both[1]])
+    moved = set_spec(clusterIP="10.0.0.2", clusterIPs=["10.0.0.2"], ipFamilyPolicy="SingleStack")
     assert update_errors(old, moved) == [
-        'spec.clusterIPs[0]: Invalid value: ["10.0.0.2","fd00::1"]: may not change once set'
+        'spec.clusterIPs[0]: Invalid value: ["10.0.0.2"]: may not change once set'
     ]
 
 

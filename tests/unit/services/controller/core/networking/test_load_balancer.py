@@ -132,3 +132,9 @@ def test_load_balancer_ip_is_reallocated_when_the_pool_changes() -> None:
     assert world.run() == (["198.51.100.9"], ["198.51.100.9"])
     world.pool = ""
     assert (world.run(), world.warnings) == (([], []), [])
+
+
+def test_an_ipv6_service_gets_a_warning_instead_of_an_address() -> None:
+    world = World(ipFamilies=["IPv6"])
+    assert world.run() == ([], [])
+    assert "only IPv4 addresses" in world.warnings[0]

@@ -158,3 +158,11 @@ def test_pods_that_share_the_host_network_find_the_host_in_their_hosts_file() ->
         "127.0.0.1\thost.minikube.internal",
         "192.0.2.1\thost.k3d.internal",
     ]
+
+
+@pytest.mark.parametrize(("more", "host"), [([], "[fd00::1]"), (["10.96.0.7"], "10.96.0.7")])
+def test_service_links_prefer_an_ipv4_address(more: list[str], host: str) -> None:
+    spec = {"clusterIP": "fd00::1", "clusterIPs": ["fd00::1", *more], "ports": [{"port": 80}]}
+    tree = {"metadata": {"name": "db", "namespace": "default"}, "spec": spec}
+    env = variables(pod(), References(services=(msgspec.convert(tree, Service),)))
+    assert env["DB_PORT"] == f"tcp://{host}:80"
