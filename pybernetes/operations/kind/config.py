@@ -16,7 +16,7 @@ from pybernetes.machinery import names
 from pybernetes.machinery.json_values import without_nulls
 from pybernetes.rules.host_ports import ANY_IP
 
-from . import kubeadm
+from . import containerd, kubeadm
 
 CONTROL_PLANE = "control-plane"
 TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
@@ -28,6 +28,8 @@ NODE_FILES = (
     "/var/local-path-provisioner",
 )
 """Paths that configs mount for the programs of kind's node image."""
+SERVICE_SUBNET_IPV6 = "fd00:10:96::/112"
+"""kind's default."""
 
 _NAME = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
 _SEPARATOR = re.compile(r"^---\s*$", re.MULTILINE)
@@ -67,6 +69,16 @@ class Mount(_Strict, frozen=True, kw_only=True):
         return f"{os.path.abspath(self.host_path)}:{self.container_path}{':ro' * self.read_only}"
 
 
+class JsonPatch(_Strict, frozen=True, kw_only=True):
+    """A JSON 6902 patch for a kubeadm document. It applies to any version of that."""
+
+    group: str = ""
+    version: str = ""
+    kind: str
+    name: str = ""
+    patch: str
+
+
 class Node(_Strict, frozen=True, kw_only=True):
     """One node."""
 
@@ -76,7 +88,9 @@ class Node(_Strict, frozen=True, kw_only=True):
     extra_mounts: tuple[Mount, ...] = ()
     extra_port_mappings: tuple[PortMapping, ...] = ()
     kubeadm_config_patches: tuple[str, ...] = ()
-    json_patches: tuple[Any, ...] = msgspec.field(default=(), name="kubeadmConfigPatchesJSON6902")
+    json_patches: tuple[JsonPatch, ...] = msgspec.field(
+        default=(), name="kubeadmConfigPatchesJSON6902"
+    )
 
 
 class Networking(_Strict, frozen=True, kw_only=True):
@@ -103,7 +117,9 @@ class Cluster(_Strict, frozen=True, kw_only=True):
     feature_gates: dict[str, Any] = {}
     runtime_config: dict[str, Any] = {}
     kubeadm_config_patches: tuple[str, ...] = ()
-    json_patches: tuple[Any, ...] = msgspec.field(default=(), name="kubeadmConfigPatchesJSON6902")
+    json_patches: tuple[JsonPatch, ...] = msgspec.field(
+        default=(), name="kubeadmConfigPatchesJSON6902"
+    )
     containerd_config_patches: tuple[str, ...] = ()
     containerd_json_patches: tuple[Any, ...] = msgspec.field(
         default=(), name="containerdConfigPatchesJSON6902"
@@ -119,16 +135,18 @@ def parse(text: bytes) -> Cluster:
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or DEFAULT.nodes)
     if all(node.role != CONTROL_PLANE for node in cluster.nodes):
         raise ValueError("must have at least one control-plane node")
-    for field, patch, _ in _patch_texts(cluster):
-        try:
-            kubeadm.parse(patch)
-        except ValueError as error:
-            raise ValueError(f"{field}: {error}") from error
+    try:
+        containerd.registries(cluster.containerd_config_patches)
+    except ValueError as error:
+        raise ValueError(f"containerdConfigPatches: {error}") from error
     for index in range(len(cluster.nodes)):
         for key, value in labels(cluster, index).items():
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
-    return cluster
+    values = patched(cluster, api_server_node(cluster)).values
+    subnets = {key: values[key] for key in ("pod_subnet", "service_subnet") if key in values}
+    networking = msgspec.structs.replace(cluster.networking, **subnets)
+    return msgspec.structs.replace(cluster, networking=networking)
 
 
 def node_names(name: str, cluster: Cluster) -> list[str]:
@@ -137,11 +155,13 @@ def node_names(name: str, cluster: Cluster) -> list[str]:
         raise ClusterError(f"{name!r} is not a valid cluster name: it must match {_NAME.pattern}")
     role_counts: Counter[str] = Counter()
     names = []
-    for node in cluster.nodes:
+    for index, node in enumerate(cluster.nodes):
         role_counts[node.role] += 1
-        names.append(
-            f"{name}-{node.role}{role_counts[node.role] if role_counts[node.role] > 1 else ''}"
-        )
+        number = role_counts[node.role] if role_counts[node.role] > 1 else ""
+        own = patched(cluster, index).values.get("name") or f"{name}-{node.role}{number}"
+        if own in names or not _NAME.fullmatch(own):
+            raise ClusterError(f"the node name {own!r} must be unique and match {_NAME.pattern}")
+        names.append(own)
     if len(longest := max(names, key=len)) > NODE_NAME_MAX:
         raise ClusterError(
             f"the cluster name is too long: node {longest} may have {NODE_NAME_MAX} characters"
@@ -154,24 +174,36 @@ def api_server_node(cluster: Cluster) -> int:
     return next(i for i, node in enumerate(cluster.nodes) if node.role == CONTROL_PLANE)
 
 
-def _patch_texts(cluster: Cluster) -> Iterator[tuple[str, str, int | None]]:
-    """Yield each kubeadm patch's field, text and node. The cluster's come first, as in kind."""
-    for index in (None, *range(len(cluster.nodes))):
-        prefix, owner = (
-            ("", cluster) if index is None else (f"nodes[{index}].", cluster.nodes[index])
-        )
+def _patches(cluster: Cluster, index: int | None) -> list[kubeadm.Patch]:
+    """Parse the patches of a node, or with None those of the cluster. Raises ValueError."""
+    prefix, owner = ("", cluster) if index is None else (f"nodes[{index}].", cluster.nodes[index])
+    patches: list[kubeadm.Patch] = []
+    try:
         for number, text in enumerate(owner.kubeadm_config_patches):
-            for document in _SEPARATOR.split(text):
-                yield f"{prefix}kubeadmConfigPatches[{number}]", document, index
+            field = f"kubeadmConfigPatches[{number}]"
+            patches += (
+                each for part in _SEPARATOR.split(text) for each in kubeadm.merge_patch(part)
+            )
+        for number, each in enumerate(owner.json_patches):
+            field = f"kubeadmConfigPatchesJSON6902[{number}]"
+            patches += kubeadm.json_patch(each.kind, each.patch)
+    except ValueError as error:
+        raise ValueError(f"{prefix}{field}: {error}") from error
+    return patches
 
 
-def patches(cluster: Cluster, index: int) -> Iterator[kubeadm.Patch]:
-    """Yield the kubeadm patches that apply to a node."""
-    unused = "JoinConfiguration" if index == api_server_node(cluster) else "InitConfiguration"
-    for _, text, node in _patch_texts(cluster):
-        patch = kubeadm.parse(text)
-        if node == index or (node is None and patch.kind != unused):
-            yield patch
+def patched(cluster: Cluster, index: int) -> kubeadm.Settings:
+    """Return the result of a node's kubeadm patches, in kind's order. Raises ValueError.
+
+    As with kubeadm, the other nodes inherit the first control-plane node's KubeletConfiguration.
+    """
+    first = api_server_node(cluster)
+    unused = kubeadm.JOIN if index == first else kubeadm.INIT
+    patches = [each for each in _patches(cluster, None) if each.kind != unused]
+    if index != first:
+        patches += (each for each in _patches(cluster, first) if each.kind == kubeadm.KUBELET)
+    patches += _patches(cluster, index)
+    return kubeadm.settings([x for x in patches if index == first or x.kind != kubeadm.CLUSTER])
 
 
 def labels(cluster: Cluster, index: int) -> dict[str, str]:
@@ -180,8 +212,7 @@ def labels(cluster: Cluster, index: int) -> dict[str, str]:
     node_labels = (
         {f"node-role.kubernetes.io/{CONTROL_PLANE}": ""} if node.role == CONTROL_PLANE else {}
     )
-    for patch in patches(cluster, index):
-        node_labels |= patch.labels
+    node_labels |= patched(cluster, index).labels
     for key, value in node.labels.items():
         node_labels[key] = str(value).lower() if isinstance(value, bool) else str(value)
     return node_labels
@@ -191,16 +222,24 @@ def taints(cluster: Cluster, index: int) -> list[str]:
     """Return the taints of a node. As in kind, a cluster's only node takes pods."""
     roles = [node.role for node in cluster.nodes]
     chosen = [TAINT] if roles[index] == CONTROL_PLANE and "worker" in roles else []
-    for patch in patches(cluster, index):
-        chosen = chosen if patch.taints is None else patch.taints
+    if (own := patched(cluster, index).taints) is not None:
+        chosen = own
     return [each for each in chosen if each != TAINT or len(roles) > 1]
 
 
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
     """Return the fields of ClusterSpec for the subnets that can be honoured."""
     requested = {"pod_cidr": networking.pod_subnet, "service_cidr": networking.service_subnet}
-    usable = {key: cidr for key, cidr in requested.items() if re.fullmatch(r"[0-9.]+/16", cidr)}
-    return usable if is_privileged else {}
+    ranges = ((key, each) for key, text in requested.items() for each in _ranges(text))
+    fields = {key: x for key, x in ranges if is_privileged and re.fullmatch(r"[0-9.]+/16", x)}
+    services = _ranges(networking.service_subnet)
+    if networking.ip_family == "dual" or len(services) > 1:
+        fields["service_cidr_ipv6"] = next((x for x in services if ":" in x), SERVICE_SUBNET_IPV6)
+    return fields
+
+
+def _ranges(text: str) -> list[str]:
+    return text.replace(",", " ").split()
 
 
 def api_address(networking: Networking) -> str:
@@ -214,13 +253,10 @@ def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
     for key in cluster.runtime_config:
         yield f"runtimeConfig.{key} is ignored: the set of APIs cannot be changed"
     yield from _patch_warnings(cluster)
-    for field, items, program in (
-        ("kubeadmConfigPatchesJSON6902", cluster.json_patches, "kubeadm"),
-        ("containerdConfigPatches", cluster.containerd_config_patches, "containerd"),
-        ("containerdConfigPatchesJSON6902", cluster.containerd_json_patches, "containerd"),
-    ):
-        if items:
-            yield f"{field} is ignored: the cluster has no {program} of its own"
+    for path in containerd.registries(cluster.containerd_config_patches)[2]:
+        yield f"containerdConfigPatches: {path} is ignored: the cluster has no such setting"
+    if cluster.containerd_json_patches:
+        yield "containerdConfigPatchesJSON6902 is ignored: the cluster has no containerd of its own"
     if sum(node.role == CONTROL_PLANE for node in cluster.nodes) > 1:
         yield "several control-plane nodes share one API server and one store"
     networking = _networking_warnings(cluster.networking, is_privileged=is_privileged)
@@ -230,22 +266,27 @@ def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
 
 
 def _patch_warnings(cluster: Cluster) -> Iterator[str]:
-    for field, text, node in _patch_texts(cluster):
-        patch = kubeadm.parse(text)
-        for path in patch.unsupported:
-            yield f"{field}: {path} is ignored: the cluster has no such setting"
-        if (patch.arguments or patch.cert_sans) and node not in (None, api_server_node(cluster)):
-            yield f"{field}: apiServer is ignored: it runs on the first control-plane node"
+    indices = range(len(cluster.nodes))
+    for text in dict.fromkeys(text for i in indices for text in patched(cluster, i).warnings):
+        yield f"kubeadmConfigPatches: {text}"
+    for index in (each for each in indices if each != api_server_node(cluster)):
+        if any(each.kind == kubeadm.CLUSTER for each in _patches(cluster, index)):
+            text = "is ignored: the control plane runs on the first control-plane node"
+            yield f"nodes[{index}].kubeadmConfigPatches: {kubeadm.CLUSTER} {text}"
 
 
 def _networking_warnings(networking: Networking, *, is_privileged: bool) -> Iterator[str]:
-    if networking.ip_family != "ipv4":
+    if networking.ip_family == "dual":
+        yield "ipFamily dual only allocates IPv6 Service IPs: pods, nodes and routing are IPv4"
+    elif networking.ip_family != "ipv4":
         yield f"ipFamily {networking.ip_family} is ignored: the cluster is IPv4 only"
+    if re.match(r"[^,]*:.*,", networking.service_subnet):
+        yield "serviceSubnet is reordered: IPv4 is always the primary family"
     if networking.api_server_address not in ("", api_address(networking)):
         yield f"apiServerAddress {networking.api_server_address} is ignored: using {LOOPBACK}"
     usable = subnets(networking, is_privileged=is_privileged).values()
-    for field, cidr in (("pod", networking.pod_subnet), ("service", networking.service_subnet)):
-        if cidr and cidr not in usable:
+    for field, text in (("pod", networking.pod_subnet), ("service", networking.service_subnet)):
+        for cidr in (each for each in _ranges(text) if each not in usable):
             yield f"{field}Subnet {cidr} is ignored: it needs root, and must be an IPv4 /16"
     if networking.disable_default_cni:
         yield "disableDefaultCNI is ignored: the pod network is built in"
@@ -268,8 +309,6 @@ def _node_warnings(node: Node) -> Iterator[str]:
             yield f"{field} is ignored: SCTP is not supported"
         elif mapping.listen_address not in ("", mapping.address):
             yield f"{field}.listenAddress {mapping.listen_address} is ignored: using {LOOPBACK}"
-    if node.json_patches:
-        yield "kubeadmConfigPatchesJSON6902 is ignored: the cluster has no kubeadm of its own"
 
 
 def _is_ipv4(address: str) -> bool:

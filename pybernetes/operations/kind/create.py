@@ -14,11 +14,12 @@ from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpe
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery import releases
 from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.names import dns1123_subdomain
 from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up
-from . import config, release
+from . import config, containerd, release
 
 SETTINGS = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
@@ -30,6 +31,9 @@ VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
 """The version of a cluster without a node image."""
 STRICT_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
 """If `true`, a node image whose version cannot be emulated is an error."""
+ISSUER_VARIABLE = "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER"
+PATCHED_FIELDS = ("cluster_domain", "certificate_lifetime", "cloud_provider")
+"""The keys of `kubeadm.Settings.values` that are fields of ClusterSpec."""
 
 
 def release_fields(
@@ -56,6 +60,10 @@ def release_fields(
 def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) -> dict[str, Any]:
     """Return the fields of ClusterSpec for a config. Raises ClusterError."""
     names = config.node_names(name, cluster)
+    try:
+        kubelets, patched_fields = _patched_fields(cluster, log)
+    except ValueError as error:
+        raise ClusterError(f"kubeadmConfigPatches: {error}") from error
     nodes = [
         {
             "name": names[index],
@@ -64,6 +72,8 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
             "addons": True,
             "mounts": [each.flag for each in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, log)),
+            "kubelet": kubelets[index],
+            "registries": [*containerd.registries(cluster.containerd_config_patches)[:2]],
         }
         for index, node in enumerate(cluster.nodes)
     ]
@@ -79,25 +89,40 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
         "api_address": config.api_address(networking),
         "api_port": port if port > 0 else ports.free_port(),
         "images": "always",
-        **_api_server_fields(cluster, log),
+        **patched_fields,
         **config.subnets(networking, is_privileged=preflight.is_privileged()),
         **settings,
     }
 
 
-def _api_server_fields(cluster: config.Cluster, log: Callable[[str], None]) -> dict[str, Any]:
-    index = config.api_server_node(cluster)
-    patches = list(config.patches(cluster, index))
-    sans = dict.fromkeys(name.lower() for patch in patches for name in patch.cert_sans if name)
-    if not any(patch.arguments for patch in patches):
-        return {"tls_sans": ",".join(sans)}
-    from . import api_server  # imports a part of the API server
+def _patched_fields(
+    cluster: config.Cluster, log: Callable[[str], None]
+) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+    """Return each node's KubeletConfiguration, and fields of ClusterSpec. Raises ValueError."""
+    nodes = [config.patched(cluster, index) for index in range(len(cluster.nodes))]
+    first = nodes[index := config.api_server_node(cluster)]
+    values = {key: value for each in nodes for key, value in each.values.items() if value}
+    fields: dict[str, Any] = {key: values[key] for key in PATCHED_FIELDS if key in values}
+    fields["tls_sans"] = ",".join(dict.fromkeys(name.lower() for name in first.cert_sans if name))
+    fields["environment"], kubelets = {}, [each.kubelet for each in nodes]
+    if any(each.arguments or each.kubelet for each in nodes):
+        from . import components, kubelet  # they import parts of the services
 
-    mounts = extra_mounts.parse(each.flag for each in cluster.nodes[index].extra_mounts)
-    settings = api_server.settings(patches, mounts)
-    for text in settings.warnings:
-        log(f"WARNING: {text}")
-    return {"tls_sans": ",".join(sans), "environment": settings.environment}
+        warnings: list[str] = []
+        mounts = [extra_mounts.parse(x.flag for x in node.extra_mounts) for node in cluster.nodes]
+        fields["environment"] = components.environment(first, mounts[index], warnings.append)
+        kubelets = [
+            kubelet.configuration(*x, warnings.append) for x in zip(nodes, mounts, strict=True)
+        ]
+        for text in dict.fromkeys(warnings):
+            log(f"WARNING: kubeadmConfigPatches: {text}")
+    if domain := fields.get("cluster_domain"):
+        if problems := dns1123_subdomain(domain):
+            raise ValueError(f"networking.dnsDomain: {domain}: {problems[0]}")
+        fields["environment"].setdefault(
+            ISSUER_VARIABLE, f"https://kubernetes.default.svc.{domain}"
+        )
+    return kubelets, fields
 
 
 def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> Iterator[list[Any]]:

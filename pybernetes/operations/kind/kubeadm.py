@@ -1,79 +1,168 @@
-"""Reads the supported settings of a kubeadm patch, in v1beta3 or v1beta4. Pure."""
+"""Applies kubeadm patches, in v1beta3 or v1beta4, and reads the resulting settings. Pure."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import field
 from typing import Any
 
 from pybernetes.component import yaml_text
 from pybernetes.machinery import names
+from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.patch import apply_json_patch, merge
 from pybernetes.primitives.dataclass import dataclass
 
+CLUSTER, KUBELET = "ClusterConfiguration", "KubeletConfiguration"
+INIT, JOIN = "InitConfiguration", "JoinConfiguration"
 KUBELET_ARGS = "nodeRegistration.kubeletExtraArgs"
-API_SERVER_ARGS = "apiServer.extraArgs"
+COMPONENTS = ("apiServer", "controllerManager", "scheduler", "etcd.local")
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+VALUES = {
+    "networking.podSubnet": "pod_subnet",
+    "networking.serviceSubnet": "service_subnet",
+    "apiServer.extraArgs.service-cluster-ip-range": "service_subnet",
+    "networking.dnsDomain": "cluster_domain",
+    "certificateValidityPeriod": "certificate_lifetime",
+    "kubernetesVersion": "version",
+    "nodeRegistration.name": "name",
+    f"{KUBELET_ARGS}.hostname-override": "name",
+    f"{KUBELET_ARGS}.cloud-provider": "cloud_provider",
+}
+"""The fields that have one string, and their keys in `Settings.values`."""
+
+_NODE: dict[str, Any] = {"nodeRegistration": {"kubeletExtraArgs": {}}}
+_GENERATED: dict[str, Any] = {
+    CLUSTER: {
+        "apiServer": {"certSANs": [], "extraArgs": {}},
+        "controllerManager": {"extraArgs": {}},
+        "scheduler": {"extraArgs": {}},
+        "networking": {},
+    },
+    INIT: _NODE,
+    KUBELET: {"evictionHard": {}},
+}
+"""The parents that JSON patches find in the documents that kind generates."""
+_NEW_ARGUMENT = re.compile(r"(.*[eE]xtraArgs)/(-|[0-9]+)")
+
+
+@dataclass(frozen=True, slots=True)
+class Patch:
+    """A merge patch, or one operation of a JSON patch, for the document of one kind."""
+
+    kind: str
+    body: dict[str, Any]
+    is_operation: bool = False
 
 
 @dataclass(slots=True)
-class Patch:
-    """One item of kubeadmConfigPatches."""
+class Settings:
+    """What the patches of one node ask for."""
 
-    kind: str
+    values: dict[str, str] = field(default_factory=dict)
     labels: dict[str, str] = field(default_factory=dict)
-    arguments: list[tuple[str, str]] = field(default_factory=list)
-    """The API server's flags, without dashes, and their values."""
-    volumes: dict[str, str] = field(default_factory=dict)
-    """Paths of the node, by their path in the API server's pod."""
+    arguments: dict[str, dict[str, list[str]]] = field(default_factory=dict)
+    """The values of flags, without dashes, by component or KUBELET."""
+    volumes: dict[str, dict[str, str]] = field(default_factory=dict)
+    """By component: paths of the node, by their path in the component's pod."""
     cert_sans: list[str] = field(default_factory=list)
     taints: list[str] | None = None
     """The node's taints, as KEY[=VALUE]:EFFECT; None leaves the default."""
     feature_gates: dict[str, str] = field(default_factory=dict)
     """The gates of any component: a cluster has one set."""
-    unsupported: list[str] = field(default_factory=list)
-    """The other fields, such as scheduler.extraArgs.v."""
+    kubelet: dict[str, Any] = field(default_factory=dict)
+    """The fields of the KubeletConfiguration."""
+    warnings: list[str] = field(default_factory=list)
 
 
-def parse(text: str) -> Patch:
-    """Parse a patch. Raises ValueError with the field path."""
-    tree = yaml_text.parse(text)
-    if tree is None:
-        return Patch("")
-    if not isinstance(tree, dict) or not isinstance(tree.get("kind"), str):
-        raise ValueError("must be a mapping with a kind, such as ClusterConfiguration")
-    patch = Patch(tree["kind"])
-    is_cluster = patch.kind == "ClusterConfiguration"
-    is_node = patch.kind in ("InitConfiguration", "JoinConfiguration")
-    for path, value in _leaves(tree, ""):
-        section, _, name = path.rpartition(".")
-        if is_node and path == f"{KUBELET_ARGS}.node-labels":
-            patch.labels.update(_pairs(path, value))
-        elif is_node and path == "nodeRegistration.taints":
-            patch.taints = [_taint(path, each) for each in _items(path, value)]
-        elif (is_node or is_cluster) and path.endswith("Args.feature-gates"):
-            patch.feature_gates.update(_pairs(path, value))
-        elif patch.kind == "KubeletConfiguration" and section == "featureGates":
-            patch.feature_gates[name] = _text(path, value)
-        elif is_cluster and section == API_SERVER_ARGS:
-            patch.arguments.append((name, _text(path, value)))
-        elif is_cluster and path == "apiServer.certSANs":
-            patch.cert_sans += [_text(path, each) for each in _items(path, value)]
-        elif is_cluster and path == "apiServer.extraVolumes":
-            patch.volumes.update(_volume(path, each) for each in _items(path, value))
-        elif path not in ("kind", "apiVersion", "metadata.name"):
-            patch.unsupported.append(path)
-    return patch
+def merge_patch(text: str) -> Iterator[Patch]:
+    """Parse a document of kubeadmConfigPatches. Raises ValueError."""
+    if (tree := yaml_text.parse(text)) is not None:
+        if not isinstance(tree, dict) or not isinstance(tree.get("kind"), str):
+            raise ValueError("must be a mapping with a kind, such as ClusterConfiguration")
+        yield Patch(tree["kind"], _with_mappings(tree))
+
+
+def json_patch(kind: str, text: str) -> Iterator[Patch]:
+    """Parse an item of kubeadmConfigPatchesJSON6902. Raises ValueError."""
+    for each in _items("patch", yaml_text.parse(text)):
+        if not isinstance(each, dict) or not isinstance(path := each.get("path"), str):
+            raise ValueError("patch: each item must have an op and a path")
+        if (found := _NEW_ARGUMENT.fullmatch(path)) and each.get("op") == "add":
+            ((name, value),) = _with_mappings([each.get("value")], found[1]).items()
+            path = f"{found[1]}/{name}"
+        else:
+            value = _with_mappings(each.get("value"), path)
+        yield Patch(kind, {**each, "path": path, "value": value}, is_operation=True)
+
+
+def _with_mappings(tree: Any, path: str = "") -> Any:
+    """Convert v1beta4's lists of arguments to mappings; a repeated flag gets a list."""
+    if isinstance(tree, dict):
+        return {key: _with_mappings(value, str(key)) for key, value in tree.items()}
+    if not (isinstance(tree, list) and path.endswith(("extraArgs", "ExtraArgs"))):
+        return tree
+    arguments: dict[str, list[Any]] = {}
+    for each in tree:
+        if not isinstance(each, dict) or "name" not in each:
+            raise ValueError(f"{path}: each item must have a name and a value")
+        arguments.setdefault(str(each["name"]), []).append(each.get("value", ""))
+    return arguments
+
+
+def settings(patches: list[Patch]) -> Settings:
+    """Apply one node's patches in order. Raises ValueError with the field path."""
+    documents, result = dict(_GENERATED), Settings()
+    for patch in patches:
+        kind = INIT if patch.kind == JOIN else patch.kind
+        apply: Any = apply_json_patch if patch.is_operation else merge
+        try:
+            body = [patch.body] if patch.is_operation else patch.body
+            documents[kind] = apply(documents.get(kind, {}), body)
+        except ApiError:
+            text = f"{patch.body.get('op')} {patch.body['path']}"
+            result.warnings.append(f"{text} is ignored: it does not apply to the {patch.kind}")
+    for kind, tree in documents.items():
+        if not isinstance(tree, dict):
+            raise ValueError(f"{kind}: must be a mapping")
+        fields = {k: v for k, v in tree.items() if k not in ("kind", "apiVersion", "metadata")}
+        if kind == KUBELET:
+            result.kubelet = {k: v for k, v in fields.items() if k != "featureGates" and v != {}}
+            fields = {"featureGates": fields.get("featureGates")}
+        for path, value in _leaves(fields, "" if kind in (CLUSTER, INIT) else kind):
+            if not _read(result, path, value):
+                result.warnings.append(f"{path} is ignored: the cluster has no such setting")
+    return result
+
+
+def _read(result: Settings, path: str, value: Any) -> bool:
+    """Store a field; return whether it is known."""
+    section, _, name = path.rpartition(".")
+    component = KUBELET if section == KUBELET_ARGS else section.removesuffix(".extraArgs")
+    if path in VALUES:
+        result.values[VALUES[path]] = _texts(path, value)[-1]
+    elif path == f"{KUBELET_ARGS}.node-labels":
+        result.labels.update(pairs(_texts(path, value)))
+    elif path == "nodeRegistration.taints":
+        result.taints = [taint(path, each) for each in _items(path, value)]
+    elif path.endswith("Args.feature-gates") and component != "etcd.local":
+        result.feature_gates.update(pairs(_texts(path, value)))
+    elif section in (f"{KUBELET}.featureGates", "KubeProxyConfiguration.featureGates"):
+        result.feature_gates[name] = _texts(path, value)[-1]
+    elif component != section and component in (*COMPONENTS, KUBELET):
+        result.arguments.setdefault(component, {})[name] = _texts(path, value)
+    elif path == "apiServer.certSANs":
+        result.cert_sans = _texts(path, _items(path, value))
+    elif section in COMPONENTS and name == "extraVolumes":
+        result.volumes[section] = dict(_volume(path, each) for each in _items(path, value))
+    else:
+        return False
+    return True
 
 
 def _leaves(tree: Any, path: str) -> Iterator[tuple[str, Any]]:
-    """Yield each value with its path. A v1beta4 list of arguments counts as a mapping."""
     if isinstance(tree, dict):
         for key, value in tree.items():
             yield from _leaves(value, f"{path}.{key}" if path else str(key))
-    elif isinstance(tree, list) and path.endswith(("extraArgs", "ExtraArgs")):
-        for each in tree:
-            if not isinstance(each, dict) or "name" not in each:
-                raise ValueError(f"{path}: each item must have a name and a value")
-            yield f"{path}.{each['name']}", each.get("value", "")
-    elif tree is not None:
+    elif tree is not None and (tree != [] or path == "nodeRegistration.taints"):
         yield path, tree
 
 
@@ -83,21 +172,24 @@ def _items(path: str, value: Any) -> list[Any]:
     return value
 
 
-def _text(path: str, value: Any) -> str:
-    if not isinstance(value, str | int | float):
+def _texts(path: str, value: Any) -> list[str]:
+    values = value if isinstance(value, list) else [value]
+    if not all(isinstance(each, str | int | float) for each in values):
         raise ValueError(f"{path}: must be a string")
-    return str(value).lower() if isinstance(value, bool) else str(value)
+    return [str(each).lower() if isinstance(each, bool) else str(each) for each in values]
 
 
-def _pairs(path: str, value: Any) -> Iterator[tuple[str, str]]:
-    for pair in filter(None, map(str.strip, _text(path, value).split(","))):
-        yield pair.partition("=")[::2]
+def pairs(values: list[str], separator: str = "=") -> dict[str, str]:
+    """Parse the values of a flag such as `a=1,b=2`."""
+    items = filter(None, map(str.strip, ",".join(values).split(",")))
+    return dict(each.partition(separator)[::2] for each in items)
 
 
-def _taint(path: str, taint: Any) -> str:
-    match taint:
+def taint(path: str, tree: Any) -> str:
+    """Return a taint as KEY[=VALUE]:EFFECT. Raises ValueError."""
+    match tree:
         case {"key": str(key), "effect": effect} if effect in EFFECTS:
-            value = _text(path, taint.get("value") or "")
+            value = _texts(path, tree.get("value") or "")[-1]
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"{path}: {key}={value}: {'; '.join(problems)}")
             return f"{key}={value}:{effect}" if value else f"{key}:{effect}"

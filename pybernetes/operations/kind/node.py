@@ -14,11 +14,14 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import Informer
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.component import yaml_text
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.run import Service, run
+from pybernetes.linux.files import replace_file
 from pybernetes.rules.host_ports import Claim
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.node.settings import settings_of
 from pybernetes.services.nodeagent.core.pods.mirrors import mirrors
 from pybernetes.services.nodeagent.core.pods.status import status_patch
 from pybernetes.services.nodeagent.host import user_namespace
@@ -43,13 +46,28 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
     (node,) = (each for each in spec.kind_nodes if each["name"] == config.node_name)
+    if node.get("kubelet"):
+        config = _with_configuration(config, node["kubelet"])
+    mirror_hosts, insecure = node.get("registries", ((), ()))
     config = replace(
         config,
+        registry_mirrors=(*config.registry_mirrors, *mirror_hosts),
+        insecure_registries=(*config.insecure_registries, *insecure),
         register_with_taints=(*config.register_with_taints, *node["taints"]),
         extra_mounts=(*config.extra_mounts, *node.get("mounts", ())),
         private_host_paths="mounts" in node,  # not in a cluster of an earlier release
     )
     return await start(config, tasks, resources, KindNode(spec, node, config.node_ip))
+
+
+def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
+    """Apply the fields to the node's KubeletConfiguration. They override the cluster's flags."""
+    from .kubelet import DEFAULTS
+
+    tree = {**(yaml_text.read(config.config) if config.config else DEFAULTS), **fields}
+    file = Path.cwd() / "run" / f"{config.node_name}-kubelet.json"
+    replace_file(file, orjson.dumps(tree))
+    return replace(config, config=file, **settings_of(tree)[0].flags())
 
 
 class KindNode:

@@ -25,17 +25,21 @@ class Choice:
 
 
 def choose(cluster: config.Cluster, image: str, default: int) -> Choice:
-    """Choose by `image`, else by the nodes' images, else the `default` minor version."""
+    """Choose by `image`, else by the nodes' images, else by a kubeadm patch, else `default`."""
     order = sorted(range(len(cluster.nodes)), key=lambda i: i != config.api_server_node(cluster))
     images = {f"nodes[{i}].image": cluster.nodes[i].image for i in order if cluster.nodes[i].image}
     images = {"--image": image} if image else images
-    minor = next(filter(None, map(minor_of, images.values())), default)
+    version = config.patched(cluster, order[0]).values.get("version")
+    patched = minor_of(f"kubernetes:{version}")
+    minor = next(filter(None, map(minor_of, images.values())), patched or default)
     unmet = {field: name for field, name in images.items() if minor_of(name) != minor}
     warnings = [
         f"{field} {name} only chooses the Kubernetes version: nodes do not run in an image"
         for field, name in images.items()
         if field not in unmet and not _KIND_IMAGE.match(name)
     ]
+    if version and patched != minor:
+        warnings.append(f"kubernetesVersion {version} is ignored: the cluster runs 1.{minor}")
     gates = []
     for gate, value in dict(_feature_gates(cluster)).items():
         problem = "must be true or false"
@@ -59,6 +63,6 @@ def minor_of(image: str) -> int | None:
 
 def _feature_gates(cluster: config.Cluster) -> Iterator[tuple[str, str]]:
     """Yield the config's gates, then those of its kubeadm patches."""
-    patches = (each for i in range(len(cluster.nodes)) for each in config.patches(cluster, i))
+    patches = (config.patched(cluster, index) for index in range(len(cluster.nodes)))
     for gates in (cluster.feature_gates, *(each.feature_gates for each in patches)):
         yield from ((gate, str(value).lower()) for gate, value in gates.items())

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from pybernetes.api.core_v1 import Service
+from pybernetes.client.connect import connect
 from pybernetes.cluster.spec import load
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
@@ -29,6 +31,7 @@ CONFIG = """
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 name: v1.x
+networking: {ipFamily: dual}
 nodes:
 - role: control-plane
   extraMounts: [{hostPath: tokens.csv, containerPath: /etc/kubernetes/auth/tokens.csv}]
@@ -38,8 +41,12 @@ nodes:
     apiServer:
       extraArgs: {token-auth-file: /auth/tokens.csv, service-account-issuer: "https://issuer.test"}
       extraVolumes: [{name: auth, hostPath: /etc/kubernetes/auth, mountPath: /auth}]
+    controllerManager: {extraArgs: {node-monitor-grace-period: 1m}}
+  - "{kind: KubeletConfiguration, maxPods: 50}"
 - role: worker
   labels: {tier: web}
+  kubeadmConfigPatches:
+  - "{kind: JoinConfiguration, nodeRegistration: {kubeletExtraArgs: {max-pods: '60'}}}"
   extraPortMappings: [{containerPort: 8080, hostPort: %d}]
   extraMounts: [{hostPath: ./project, containerPath: /only-on-the-node/src, readOnly: true}]
 """
@@ -122,6 +129,20 @@ def test_the_api_server_gets_the_arguments_of_a_kubeadm_patch(user: User) -> Non
         json.dumps(review | {"spec": {"token": "secret"}})
     )
     assert user.kubectl(f"create -f {file} -ojsonpath={{.status.user.username}}") == "ann"
+
+
+def test_the_kubelets_and_controllers_get_their_patches(user: User) -> None:
+    assert user.kubectl("get nodes -o jsonpath={.items[*].status.capacity.pods}") == "50 60"
+    (log,) = user.home.rglob("logs/controller.log")
+    assert "node_monitor_grace_s=60.0" in log.read_text()
+
+
+async def test_a_dual_stack_service_gets_both_addresses_over_grpc(user: User) -> None:
+    spec = {"ipFamilyPolicy": "RequireDualStack", "ports": [{"port": 80}]}
+    async with connect(user.home / ".kube/config") as client:
+        tree = {"metadata": {"name": "both"}, "spec": spec}
+        first, second = (await client.create(Service, tree, "default")).spec.cluster_ips
+    assert (first.count("."), second[:12]) == (3, "fd00:10:96::")
 
 
 def test_a_host_path_has_the_extra_mounts_and_is_not_created_on_the_host(

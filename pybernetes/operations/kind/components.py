@@ -1,0 +1,118 @@
+"""Converts the control plane's extraArgs to the environment variables of our services. Pure."""
+
+import dataclasses
+import re
+from collections.abc import Callable, Sequence
+from importlib import import_module
+from pathlib import Path
+from typing import Any, get_args, get_origin
+
+from pybernetes.component.config import environment_prefix, flags_of, variable_of
+from pybernetes.machinery import durations
+from pybernetes.services.nodeagent.core.volumes.extra_mounts import ExtraMount, resolve
+
+from .kubeadm import COMPONENTS, Settings
+
+SERVICES = dict(zip(COMPONENTS, ("apiserver", "controller", "scheduler", "store"), strict=True))
+FIXED = (
+    *("listen", "extra_listen", "grpc_listen", "bind_address", "secure_port", "service_cidr"),
+    *("etcd_servers", "etcd_ca", "etcd_cert", "etcd_key", "tls_ca", "tls_cert", "tls_key"),
+    *("advertise_address", "advertise_port", "service_account_key", "component_endpoints"),
+    *("metrics_targets", "resource_metrics_discovery", "addons", "emulated_version", "apiserver"),
+    *("load_balancer_cidr", "cluster_ca", "cluster_signing_cert", "cluster_signing_key", "name"),
+    *("peer_listen", "metrics_listen", "initial_cluster", "initial_cluster_state", "data_dir"),
+    "advertise_client_urls",
+)
+"""The settings that the cluster chooses."""
+RENAMED = {
+    "default-(not-ready|unreachable)-toleration-seconds": "default-toleration-s",
+    "node-monitor-grace-period": "node-monitor-grace-s",
+    "concurrent-.+-syncs": "concurrent-syncs",
+    "listen-metrics-urls": "metrics-listen",
+    "leader-elect-resource-name": "lease-name",
+    "experimental-watch-progress-notify-interval": "watch-progress-notify-interval",
+}
+"""Our flags, by a pattern of Kubernetes' flags. A duration `NAME` is otherwise our `NAME-s`."""
+AUDIT_LOG = "logs/audit.log"
+"""The audit log's path in the data directory, if its path on the node is in no extra mount."""
+
+Warn = Callable[[str], None]
+
+
+def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) -> dict[str, str]:
+    """Convert the arguments. `mounts` are those of the control plane's node. Raises ValueError."""
+    variables: dict[str, str] = {}
+    for component in filter(settings.arguments.get, SERVICES):
+        config = import_module(f"pybernetes.services.{SERVICES[component]}.config").Config
+        fields = {flag[2:]: each for each in dataclasses.fields(config) for flag in flags_of(each)}
+        prefix = environment_prefix(f"pybernetes-{SERVICES[component]}")
+        paths = settings.volumes.get(component, {}).items()
+        volumes = [ExtraMount(Path(node_path), Path(inside)) for inside, node_path in paths]
+        for name, values in settings.arguments[component].items():
+            subject = f"{component}.extraArgs.{name}"
+            ours = next((new for old, new in RENAMED.items() if re.fullmatch(old, name)), name)
+            field = fields.get(ours) or fields.get(f"{name}-s")
+            if field is None or field.name in FIXED:
+                is_fixed = field or ours.replace("-", "_") in FIXED
+                reason = "the cluster sets it" if is_fixed else "the cluster has no such setting"
+                warn(f"{subject} is ignored: {reason}")
+                continue
+            value = _value(subject, field, values, config, warn)
+            if Path in get_args(field.type) or field.name == "audit_log_path":
+                if (path := host_path(subject, value, volumes, mounts, warn)) is None:
+                    continue
+                value = path
+            variable = variable_of(prefix, flags_of(field)[0])
+            if variables.setdefault(variable, value) != value:
+                warn(f"{subject} is ignored: it shares {flags_of(field)[0]} with an earlier flag")
+    if seconds := variables.get("PYBERNETES_APISERVER_DEFAULT_TOLERATION_S"):
+        variables.setdefault("PYBERNETES_APISERVER_CONTROLLED_POD_TOLERATION_S", seconds)
+    return variables
+
+
+def _value(
+    subject: str, field: dataclasses.Field[Any], values: list[str], config: Any, warn: Warn
+) -> str:
+    if field.name == "controllers":
+        entries = ",".join(values).replace(",", " ").split()
+        return ",".join(each for each in entries if _is_controller(subject, each, config, warn))
+    if get_origin(field.type) is tuple:
+        return ",".join(values)
+    if len(values) > 1:
+        warn(f"{subject} takes one value: using {values[0]}")
+    if not field.name.endswith("_s") or subject.endswith(("-s", "-seconds")):
+        return values[0]
+    try:
+        seconds = durations.parse(values[0]) / 1e9
+    except ValueError as error:
+        raise ValueError(f"{subject}: {error}") from error
+    return str(seconds if field.type is float else int(seconds))
+
+
+def _is_controller(subject: str, entry: str, config: Any, warn: Warn) -> bool:
+    try:
+        config(controllers=(entry,))
+    except ValueError:
+        warn(f"{subject}: {entry} is ignored: the cluster has no such controller")
+        return False
+    return True
+
+
+def host_path(
+    subject: str,
+    path: str,
+    volumes: Sequence[ExtraMount],
+    mounts: Sequence[ExtraMount],
+    warn: Warn,
+) -> str | None:
+    """Return where a component's file is on the host; warn and return None if it is not."""
+    volume = resolve(volumes, Path(path))
+    if path in ("", "-"):
+        return path
+    if mount := resolve(mounts, volume.host_path if volume else Path(path)):
+        return str(mount.host_path)
+    if subject.endswith("audit-log-path"):
+        warn(f"{subject} is not in extraMounts: using the cluster's {AUDIT_LOG}")
+        return AUDIT_LOG
+    warn(f"{subject} is ignored: {path} is not in the node's extraMounts")
+    return None

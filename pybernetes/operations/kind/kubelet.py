@@ -1,0 +1,77 @@
+"""Converts a node's kubelet settings to the KubeletConfiguration of our node agent. Pure."""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, get_args, get_origin
+
+import msgspec
+
+from pybernetes.services.nodeagent.core.node import registration
+from pybernetes.services.nodeagent.core.node.settings import (
+    API_VERSION,
+    KIND,
+    Settings,
+    settings_of,
+)
+from pybernetes.services.nodeagent.core.volumes.extra_mounts import ExtraMount
+from pybernetes.services.nodeagent.node.settings import LOCAL
+
+from . import kubeadm
+from .components import Warn, host_path
+
+RENAMED = {
+    "pod-max-pids": "podPidsLimit",
+    "pod-manifest-path": "staticPodPath",
+    "image-gc-high-threshold": "imageGCHighThresholdPercent",
+    "image-gc-low-threshold": "imageGCLowThresholdPercent",
+    "minimum-image-ttl-duration": "imageMinimumGCAge",
+}
+"""The flags whose field is not their name in camel case."""
+FIXED = ("cgroupRoot", "registerNode")
+PATHS = ("staticPodPath", "resolvConf")
+DEFAULTS: dict[str, Any] = {
+    "apiVersion": API_VERSION,
+    "kind": KIND,
+    "evictionHard": LOCAL.eviction_hard,
+    "evictionPressureTransitionPeriod": f"{LOCAL.eviction_pressure_transition_period}s",
+    "imageGCHighThresholdPercent": LOCAL.image_gc_high,
+}
+"""What a node without a file has, instead of Kubernetes' defaults."""
+
+_TYPES = {each.encode_name: each.type for each in msgspec.structs.fields(Settings)}
+_BY_FLAG = {name.lower(): name for name in _TYPES}
+
+
+def configuration(
+    settings: kubeadm.Settings, mounts: Sequence[ExtraMount], warn: Warn
+) -> dict[str, Any]:
+    """Return the supported fields; a flag overrides its field. Raises ValueError."""
+    given = [(f"{KIND}.{name}", name, value) for name, value in settings.kubelet.items()]
+    for flag, values in settings.arguments.get(KIND, {}).items():
+        name = RENAMED.get(flag) or _BY_FLAG.get(flag.replace("-", ""), "")
+        given.append((f"{kubeadm.KUBELET_ARGS}.{flag}", name, _flag_value(name, values)))
+    fields: dict[str, Any] = {}
+    for subject, name, value in given:
+        if name not in _TYPES or name in FIXED:
+            reason = "the cluster sets it" if name in FIXED else "the cluster has no such setting"
+            warn(f"{subject} is ignored: {reason}")
+        elif name not in PATHS:
+            fields[name] = value
+        elif path := host_path(subject, str(value), (), mounts, warn):
+            fields[name] = path
+    settings_of({**DEFAULTS, **fields})
+    return fields
+
+
+def _flag_value(name: str, values: list[str]) -> Any:
+    hint = _TYPES.get(name)
+    types = {get_origin(each) or each for each in (hint, *get_args(hint)[:1])}
+    if name == "registerWithTaints":
+        return list(registration.taints(filter(None, ",".join(values).split(","))))
+    if Mapping in types:
+        return kubeadm.pairs(values, "<" if name in ("evictionHard", "evictionSoft") else "=")
+    if tuple in types:
+        return list(kubeadm.pairs(values))
+    if bool in types:
+        return {"true": True, "false": False}.get(values[-1], values[-1])
+    return int(values[-1]) if int in types and re.fullmatch("-?[0-9]+", values[-1]) else values[-1]
