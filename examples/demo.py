@@ -23,7 +23,7 @@ import aiohttp
 import yaml
 
 from pybernetes.cluster import control, plan
-from pybernetes.cluster.host_isolation import namespace_restriction
+from pybernetes.cluster.host_isolation import is_traced, namespace_restriction
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.rpc import transports
 from pybernetes.machinery.errors import Unavailable
@@ -369,4 +369,4 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
 if __name__ == "__main__":
     default = Path.home() / ".pybernetes" / "kubeconfig"
     kubeconfig_path = sys.argv[1] if len(sys.argv) > 1 else os.environ.get("KUBECONFIG", default)
-    asyncio.run(main(Path(kubeconfig_path), namespace_restriction()))
+    asyncio.run(main(Path(kubeconfig_path), None if is_traced() else namespace_restriction()))

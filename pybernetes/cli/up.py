@@ -105,7 +105,7 @@ def _add_common_flags(add: Add) -> None:
 
 
 def _add_pod_flags(add: Add) -> None:
-    help = "container runtime: auto, process, docker or cri (default auto)"
+    help = "container runtime: auto (default), process, docker, cri, or fake (runs no containers)"
     add("--runtime", metavar="NAME", help=help)
     help = (
         "whether the process runtime uses images: always, never (run the host's programs), or auto"

@@ -29,6 +29,11 @@ def namespace_restriction() -> Restriction | None:
     return namespaces.restriction(network=True)
 
 
+def is_traced() -> bool:
+    """Return whether this user's pods get their images and volumes from a tracer."""
+    return bool(namespaces.restriction(network=False)) and namespaces.can_trace()
+
+
 def has_real_ids(spec: ClusterSpec) -> bool:
     """Return whether a cluster's pods run as subordinate IDs, or will when it starts."""
     return spec.is_rootless_full and os.geteuid() != 0 and not user_id_restriction(spec)

@@ -10,9 +10,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Interface
 
+from pybernetes.linux import high_ports
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.process_title import set_process_title
 from pybernetes.linux.rootless_network import FAILURE, SETTINGS, SOCKET, RootlessNetwork, failure
+from pybernetes.machinery.host_restrictions import WITHOUT_PRIVILEGES, Restriction
 
 from . import forks, networks, programs, run_dir
 from .plan import NETWORK, Process
@@ -31,15 +33,22 @@ def note(spec: ClusterSpec) -> str:
         from pybernetes.services.nodeagent.runtime.process import namespaces
 
         if restriction := namespaces.restriction(network=False):
-            return (
-                f"Pods {shared}. Those that need an image or a volume wait, because {restriction}\n"
-                "After that, run `pybernetes down` and `pybernetes up --full`."
-            )
+            return _without_namespaces(spec, restriction, can_trace=namespaces.can_trace())
     if reason:
         return f"Pods {shared}: {reason}"
     effects = [f"pods {shared}"] * is_shared
     effects += ["a container's `command` may run on the host's files"] * (spec.images == "auto")
     return f"Without --full, {', and '.join(effects)}." if effects else ""
+
+
+def _without_namespaces(spec: ClusterSpec, restriction: Restriction, *, can_trace: bool) -> str:
+    if can_trace:
+        lacks = "isolation, resource limits or NetworkPolicies"
+        if not spec.has_rootless_network:
+            lacks += " (without --full, also no ports of their own or cluster DNS)"
+        return f"Pods have no {lacks}, because {restriction}"
+    who = "No pod can start" if spec.images == "always" else "Pods with an image or a volume wait"
+    return f"Warning: {who}: ptrace is not allowed, and {restriction}\n{WITHOUT_PRIVILEGES}."
 
 
 def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
@@ -61,13 +70,16 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
             os.close(write_end)
         response = pipe.read()
     if response == READY:
-        run_dir.remove_marker(spec.run / FAILURE)
+        for name in (FAILURE, high_ports.MARKER):
+            run_dir.remove_marker(spec.run / name)
         return pid
     code = forks.wait(pid)
     if not response:  # it crashed or was killed, which is no reason to fall back
         raise ChildProcessError(0, programs.exit_reason(spec.logs / f"{NETWORK}.log", code))
     run_dir.forget(spec.run, NETWORK)
     replace_file(spec.run / FAILURE, response)
+    if high_ports.is_needed():
+        replace_file(spec.run / high_ports.MARKER, b"", fsync=False)
     return None
 
 
@@ -124,6 +136,6 @@ def stop(spec: ClusterSpec) -> None:
     if pid := run_dir.pid_of(spec.run, NETWORK):
         run_dir.end([pid], 0)
         reap(pid)
-    for name in (SOCKET, FAILURE, SETTINGS):
+    for name in (SOCKET, FAILURE, SETTINGS, high_ports.MARKER):
         run_dir.remove_marker(spec.run / name)
     run_dir.forget(spec.run, NETWORK)

@@ -12,6 +12,10 @@ RESTART: Final = "pybernetes down && pybernetes up"
 USE_FULL: Final = f"{RESTART} --full"
 FULL_PATH: Final = '"$(command -v pybernetes)"'
 """For sudo, whose PATH has no virtualenv."""
+WITHOUT_PRIVILEGES: Final = (
+    "Without privileges, `up --images never` runs the host's programs without volumes, and"
+    " `up --runtime fake` runs no containers"
+)
 _USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
 """A second cluster: a rootless one cannot become root's."""
 
@@ -47,12 +51,16 @@ UNPRIVILEGED_CONTAINER: Final = Restriction(
     "Pybernetes runs in an unprivileged container, which forbids namespaces and mounts",
     "start that container with `docker run --privileged` (GitLab Runner: `privileged = true`)",
 )
+SANDBOX: Final = Restriction(
+    "Pybernetes runs in a gVisor sandbox, which lacks the namespaces and cgroups for pods",
+    "run it outside the sandbox",
+)
 NAMESPACES_DENIED: Final = Restriction(
     "the kernel or a security policy forbids user namespaces", _USE_ROOT
 )
 NAMESPACES: Final = (
     *(APPARMOR, USER_NAMESPACES_OFF, NAMESPACE_LIMIT),
-    *(UNPRIVILEGED_CONTAINER, NAMESPACES_DENIED),
+    *(UNPRIVILEGED_CONTAINER, SANDBOX, NAMESPACES_DENIED),
 )
 
 # Kernel modules.
@@ -108,7 +116,7 @@ def parse_needs_root(message: str) -> tuple[str, Restriction] | None:
 
 def format_waiting(feature: str, restriction: Restriction) -> str:
     """Return the status message of a container that waits; `feature` is one word."""
-    return f"the container needs namespaces for {feature}, but {restriction}"
+    return f"the container needs namespaces for {feature}, but {restriction}. {WITHOUT_PRIVILEGES}"
 
 
 def parse_waiting(message: str) -> Restriction | None:

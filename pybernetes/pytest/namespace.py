@@ -17,7 +17,7 @@ import pytest
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.client.raw import JsonPatch
 from pybernetes.client.resources import UnknownResource
-from pybernetes.linux import rootless_network
+from pybernetes.linux import high_ports, rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.testbed import accounts
@@ -365,11 +365,8 @@ class Namespace(Generic[C]):
         if container:
             return self._listeners.enter_context(in_docker.forwarding(container, host, number))
         cluster_spec = self.cluster.spec
-        if (
-            cluster_spec
-            and cluster_spec.has_rootless_network
-            and not rootless_network.failure(cluster_spec.run)
-        ):
+        run = cluster_spec.run if cluster_spec and cluster_spec.has_rootless_network else None
+        if run and (high_ports.is_used(run) or not rootless_network.failure(run)):
             return f"{host}:{rootless_network.port_on_host(number)}"
         if number < FIRST_UNPRIVILEGED_PORT and not await is_listening(host, number):
             subset = next(each for each in endpoints["subsets"] if each.get("addresses"))

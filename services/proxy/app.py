@@ -19,6 +19,7 @@ from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.component.run import Service
 from pybernetes.component.tls import tls_files
+from pybernetes.linux import high_ports
 from pybernetes.linux.rootless_network import RootlessNetwork
 
 from .config import (
@@ -47,7 +48,7 @@ from .relay.bound import Bound
 from .relay.engine import Engine
 from .relay.handover import Predecessor
 from .relay.listeners import Listeners
-from .relay.sockets import Network, is_local_address
+from .relay.sockets import HighPorts, Network, is_local_address
 from .routes.trigger import Trigger
 from .routes.wiring import Proxy
 from .servicer import RoutesServicer
@@ -142,7 +143,8 @@ def _engine(
             return IPv4Address(address) not in pods and is_local_address(address)
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
-        host = Network(clients, bound)
+        kind = HighPorts if high_ports.is_used(config.rootless_network) else Network
+        host = kind(clients, bound)
         if anyip.is_needed(config.service_cidr):
             from .relay.steering import attached  # only as root
 

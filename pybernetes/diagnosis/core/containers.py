@@ -54,7 +54,10 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
     waiting, end = status.state.waiting, status.state.terminated
     if waiting is not None and (restriction := host_restrictions.parse_waiting(waiting.message)):
         summary = f"{run.title} cannot start on its node: {restriction.cause}."
-        evidence = [waiting.message.partition(", but ")[0]]
+        evidence = [
+            waiting.message.partition(", but ")[0],
+            f"{host_restrictions.WITHOUT_PRIVILEGES}.",
+        ]
         step = f"On the node's host: {restriction.fix}"
         return Cause("HostRestriction", summary, (Ref.of(run.pod),), evidence, step)
     if waiting is not None and waiting.reason != "CrashLoopBackOff" and waiting.message:

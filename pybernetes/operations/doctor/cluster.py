@@ -6,6 +6,7 @@ from typing import Final
 
 from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.cluster import control
+from pybernetes.cluster.host_isolation import is_traced
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.rootless_network import failure
 from pybernetes.machinery.errors import ApiError
@@ -64,7 +65,9 @@ def checks(
 def _from_pod(
     spec: ClusterSpec, more: Mapping[str, tuple[str, int]], host_fix: str
 ) -> Iterator[Check]:
-    has_dns = spec.privileged or (spec.has_rootless_network and not failure(spec.run))
+    has_dns = spec.privileged or (
+        spec.has_rootless_network and (not failure(spec.run) or is_traced())
+    )
     try:
         errors = asyncio.run(run_probes(spec, more, has_dns=has_dns))
     except PodError as error:

@@ -9,7 +9,13 @@ from typing import Final
 from pybernetes.cluster import host_isolation, host_network, preflight, rootless
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.libc import libc
-from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, Restriction
+from pybernetes.machinery.host_restrictions import (
+    NO_BRIDGE_FILTER,
+    SANDBOX,
+    UNPRIVILEGED_CONTAINER,
+    WITHOUT_PRIVILEGES,
+    Restriction,
+)
 
 from .checks import ERROR, OK, WARNING, Check, check
 
@@ -22,18 +28,34 @@ IN_DELETE_SELF: Final = 0x400
 
 def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     """Yield the checks for a cluster of this user, or for a new one."""
-    yield check("namespaces", host_isolation.namespace_restriction(), "available")
-    if not (is_privileged := preflight.is_privileged()):
+    namespaces = host_isolation.namespace_restriction()
+    yield _namespaces(namespaces, is_up=is_up)
+    if not (is_privileged := preflight.is_privileged()) and not namespaces:
         ids = host_isolation.user_id_restriction(spec)
         yield check("user-ids", ids, "images can switch users", WARNING)
-    yield check("cgroups", host_isolation.cgroup_restriction(), "limits are enforced", WARNING)
+    is_confined = namespaces in (UNPRIVILEGED_CONTAINER, SANDBOX)  # where sudo changes nothing
+    if (cgroups := host_isolation.cgroup_restriction()) and namespaces and is_confined:
+        cgroups = Restriction("resource limits are not enforced", namespaces.fix)
+    yield check("cgroups", cgroups, "limits are enforced", WARNING)
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
     is_bridged = spec.privileged if spec else is_privileged
     yield from _firewall(spec if is_up else None, is_bridged=is_bridged)
-    yield _policies(will_load=is_bridged and not is_up)
+    if not is_confined:
+        yield _policies(will_load=is_bridged and not is_up)
     yield from _routes(spec, is_privileged=is_privileged)
     yield file_limit()
     yield check("inotify", _inotify_restriction(), "instances and watches are free", WARNING)
+
+
+def _namespaces(restriction: Restriction | None, *, is_up: bool) -> Check:
+    """Report a restriction. For a running cluster, the check of its pods decides how bad it is."""
+    if restriction is None:
+        return Check("namespaces", OK, "available")
+    if host_isolation.is_traced():
+        text = f"{restriction.cause}, so pods run without isolation"
+        return Check("namespaces", WARNING, text, restriction.fix)
+    text = f"{restriction.cause}. {WITHOUT_PRIVILEGES}"
+    return Check("namespaces", WARNING if is_up else ERROR, text, restriction.fix)
 
 
 def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:

@@ -20,7 +20,8 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         *host_network.route_restrictions(spec),
     ]
     if not spec.privileged and spec.images == "always":
-        from pybernetes.cluster.host_isolation import user_id_restriction
+        from pybernetes.cluster.host_isolation import namespace_restriction, user_id_restriction
 
-        restrictions += filter(None, [user_id_restriction(spec)])
+        if (ids := user_id_restriction(spec)) and not namespace_restriction():
+            restrictions.append(ids)
     yield from (f"Warning: {each}" for each in restrictions)

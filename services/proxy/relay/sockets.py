@@ -4,6 +4,8 @@ import socket
 from collections.abc import Callable, Collection
 from typing import NamedTuple, Protocol, cast
 
+from pybernetes.linux import high_ports
+
 from ..core.table import TCP, Backend, Front
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
@@ -134,6 +136,16 @@ class Network:
     def places(self, front: Front) -> list[Place]:
         """Return the addresses to listen on for a frontend; pods connect to the first."""
         return [Place(front.address, front.port)]
+
+
+class HighPorts(Network):
+    """The host's network, for a cluster that moves its privileged ports."""
+
+    def socket_for(self, address: str, kind: int) -> socket.socket:
+        return high_ports.Socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+
+    def places(self, front: Front) -> list[Place]:
+        return [Place(*high_ports.moved(front.address, front.port))]
 
 
 HOST = Network()

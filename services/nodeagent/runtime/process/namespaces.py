@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.gvisor import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
@@ -21,10 +22,19 @@ def restriction(*, network: bool) -> Restriction | None:
     return explain(probe.probe(is_root=is_root(), extra_flags=CLONE_NEWNET if network else 0))
 
 
+def can_trace() -> bool:
+    """Return whether containers that cannot get namespaces can run under a tracer."""
+    from .shim.traced import tracer  # few hosts need it
+
+    return tracer.is_allowed()
+
+
 def explain(result: int) -> Restriction | None:
     """Return the restriction behind a result of the probe."""
     if result == probe.ALLOWED:
         return None
+    if is_gvisor():
+        return host_restrictions.SANDBOX
     if result == probe.LIMIT_REACHED:
         return host_restrictions.NAMESPACE_LIMIT
     has_seccomp = "Seccomp:\t2" in _read("/proc/self/status")

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.timers import MovableClock
+from pybernetes.linux import high_ports
 from pybernetes.linux.pids import exit_descriptor, terminate
 from pybernetes.linux.rootless_network import RootlessNetwork, failure
 from pybernetes.machinery.host_restrictions import Restriction
@@ -89,6 +90,7 @@ class ProcessRuntime(ContainerRuntime):
             config.rootless_network, config.cluster_cidr, config.service_cidr
         )
         self._no_holder = failure(config.rootless_network)
+        self._has_high_ports = high_ports.is_used(config.rootless_network)
         self.shares_network = not self._privileged and self._holder is None
         self._images = LocalImages(config)
         self._mounted: dict[str, dict[str, ExitStack]] = {}
@@ -226,28 +228,35 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         target = self._running(uid, config.target).state() if config.target else None
         group = str(sandbox.get("cgroup", ""))
+        restriction, image, tracing = await self._restriction(), None, None
+        if restriction and self.shares_network and await self._shims.can_trace():
+            tracing = rootless.tracing(self._config, files, sandbox)
         is_shared = self.shares_network and not sandbox.get("host_network")
-        restriction, image = await self._restriction(), None
-        can_trace = bool(restriction) and self.shares_network and await self._shims.can_trace()
+        is_shared &= not (tracing and tracing["pod_ip"])
+        if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
+            emit("SharedHostNetwork", warning)
         with ExitStack() as locks:
             if self._images.is_needed(config):
-                refuse("images", None if can_trace else restriction)
+                refuse("images", None if tracing else restriction)
                 image = await self._images.root_of(config, locks, emit)
             target_pid = target["pid"] if target else None
-            node = (self._config, self._settings)
             spec = spec_of(
-                *node, sandbox, config, image, target_pid, restriction, can_trace=can_trace
+                self._config,
+                self._settings,
+                sandbox,
+                config,
+                image,
+                target_pid,
+                restriction,
+                tracing,
             )
-            spec["ports"] = str(files.ports)
             if uid in self._mounted:  # the shim keeps them while no agent runs
                 layers = map(self._images.store.layer, files.volume_layers())
                 spec["volume_layers"] = [str(each) for each in layers if each.exists()]
             if spec["mode"] != "plain":
                 await owners.adapt(spec, config.mounts, self._images.store, locks)
             if spec["traced"]:
-                emit("NotIsolated", f"The container runs under a tracer, because {restriction}")
-            elif is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
-                emit("SharedHostNetwork", warning)
+                emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
             if spec["mode"] == "user":
                 for reason, text in rootless.limitations(sandbox, config):
                     emit(reason, text)
@@ -287,7 +296,7 @@ class ProcessRuntime(ContainerRuntime):
     async def _assemble(self, run: RunFiles, layers: Sequence[str]) -> None:
         if (response := await self._shims.assemble(run.path, layers)) != "ok":
             await in_thread(remove, run.path)
-            raise StartError("CreateContainerError", f"cannot create the root directory: {response}")
+            raise StartError("CreateContainerError", f"cannot create its root: {response}")
 
     async def _start(self, uid: str, run: RunFiles) -> None:
         """Start a shim, wait until its process runs, and watch for its exit."""
@@ -416,6 +425,8 @@ class ProcessRuntime(ContainerRuntime):
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
+        if self._has_high_ports and host.startswith("127."):
+            return high_ports.Socket()
         if self._holder is None or not self._holder.has(host):
             return None
         return (await in_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
@@ -431,7 +442,10 @@ class ProcessRuntime(ContainerRuntime):
         if sandbox["netns"]:
             return await localhost.dial(Path(str(sandbox["netns"])), port)
         if (bound := files.ports / str(port)).is_symlink():
-            return await localhost.dial_first((str(bound.readlink()),), port)
+            host = str(bound.readlink())
+            return await localhost.connected(
+                await self.socket_for(host) or socket.socket(), host, port
+            )
         hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")
         return await localhost.dial_first(hosts, port)
 

@@ -39,7 +39,7 @@ class ShimServer:
         self._root = root
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
-        self._has_namespaces = False
+        self._has_namespaces = self._can_trace = False
 
     def start(self) -> socket.socket:
         """Start the server if it is not running; return its control socket."""
@@ -98,8 +98,9 @@ class ShimServer:
         return restriction
 
     async def can_trace(self) -> bool:
-        """Return whether containers can run under a tracer."""
-        return await self._call(TRACE, self._root) == "ok"
+        """Return whether containers can run under a tracer; only success is cached."""
+        self._can_trace = self._can_trace or await self._call(TRACE, self._root) == "ok"
+        return self._can_trace
 
     async def assemble(self, run: Path, layers: Sequence[str]) -> str:
         """Create the root directory of a traced run; return `ok` or the error message."""

@@ -30,10 +30,12 @@ def spec_of(
     image: ImageRoot | None,
     target_pid: int | None,
     restriction: Restriction | None,
-    *,
-    can_trace: bool = False,
+    tracing: dict[str, Any] | None = None,
 ) -> dict[str, Any]:
-    """Return the spec without its cgroup fields. Raises StartError if unsupported."""
+    """Return the spec without its cgroup fields. Raises StartError if unsupported.
+
+    `tracing` has the fields for a tracer, if one is allowed and namespaces are not.
+    """
     if not config.command and image is None:
         raise StartError(
             "CreateContainerError",
@@ -42,9 +44,10 @@ def spec_of(
         )
     has_network = not node.node_ip.startswith("127.")
     own_root = image is not None or bool(sandbox["netns"])  # for the cluster's resolv.conf
+    own_root |= bool(tracing and tracing["pod_ip"])
     mode = "root"
     if not has_network:
-        mode = rootless_mode(config, restriction, has_own_root=own_root, can_trace=can_trace)
+        mode = rootless_mode(config, restriction, has_own_root=own_root, can_trace=bool(tracing))
     if mode == "user" and sandbox.get("host_pid"):
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
     mounts = config.mounts
@@ -56,7 +59,7 @@ def spec_of(
     return {
         "mode": "plain" if mode == "traced" else mode,
         "traced": mode == "traced",
-        "pod_ip": "" if sandbox.get("host_network") else sandbox["ip"],
+        **(tracing or {}),
         "image": config.image,
         "argv": [*config.command, *config.args],
         "env": env,

@@ -10,7 +10,8 @@ Each run has a directory, whose `spec.json` fully describes the container:
 - `mode`: `root`, `user` (root of an unprivileged user namespace: `cluster_userns`, or a new one),
   or `plain`: the host's own processes and files, without the `masked` directories.
 - `traced`: a `plain` container gets its layers, mounts and users from a tracer (`traced/`). The
-  agent has had the layers assembled in `scratch/root`. It binds `pod_ip`, and records that in `ports`.
+  layers are already assembled in `scratch/root`. It binds `pod_ip`, and records that in `ports`.
+  With `high_ports`, the cluster's ports below 1024 are really 64000 higher.
 - `inside_userns`: the shim is in the cluster's user namespace already. With `real_ids`, the
   container's user is one of that namespace; otherwise it is that root, under another name.
 - `hidden`, `shared`, `masked`: without `layers`, the host directories that are replaced by empty

@@ -14,15 +14,18 @@ from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa
 from ..types import Spec
 from .paths import absolute
 from .root import Root
-from .thread import Action, Rewrite, Thread, as_int, failure
+from .thread import WORD_BYTES, Action, Rewrite, Thread, as_int, failure
 
 ADDRESS_BYTES_MAX, UNIX_PATH_BYTES_MAX = 128, 107
+INET6_ADDRESS_BYTES = 28
 MAPPED = bytes(10) + b"\xff\xff"
 """The prefix with which an IPv6 socket uses an IPv4 address."""
-HOSTS = {AF_INET: slice(4, 8), AF_INET6: slice(8, 24)}
+HOSTS: dict[int, slice] = {AF_INET: slice(4, 8), AF_INET6: slice(8, 24)}
 """Where a socket address has its IP."""
 ANY = (bytes(4), bytes(16), MAPPED + bytes(4))
 LOCALHOST = (b"\x7f\0\0\1", bytes(15) + b"\1", MAPPED + b"\x7f\0\0\1")
+HIGH_PORT_OFFSET, PRIVILEGED_PORTS = 64_000, range(1, 1024)
+"""See `pybernetes.linux.high_ports`."""
 LOCALHOST_OFFSET = 160
 """Subtracted from the second byte of a pod's IP, which gives a range that no cluster chooses."""
 
@@ -33,6 +36,7 @@ class Sockets:
     def __init__(self, root: Root, spec: Spec) -> None:
         self._root = root
         self._ports: str = spec["ports"]
+        self._offset = HIGH_PORT_OFFSET if spec["high_ports"] else 0
         self._is_own = bool(spec["pod_ip"])
         self._ip = inet_aton(spec["pod_ip"] or "127.0.0.1")
         self._localhost = bytes([127, (self._ip[1] - LOCALHOST_OFFSET) % 256, *self._ip[2:]])
@@ -43,11 +47,11 @@ class Sockets:
         if family == AF_UNIX:
             return self._unix(thread, 1, address, follow=False)
         if not self._is_for_pod(family, port, address):
-            return None
+            return self._rewrite(1, address, address)
         ip = self._ip if address[HOSTS[family]] in ANY else self._localhost
         # An IPv6-only socket cannot have an IPv4 address. Some port will do: no client needs it.
         unused = (LOCALHOST[1], ANY[1])
-        choices = [_with_ip(family, address, ip)]
+        choices = [_shifted(_with_ip(family, address, ip), self._offset)]
         choices += [address[:2] + bytes(6) + each + address[24:] for each in unused]
 
         def record(result: int) -> int | None:
@@ -70,8 +74,27 @@ class Sockets:
         if self._is_for_pod(family, port, address):
             with suppress(FileNotFoundError):
                 ip = inet_aton(os.readlink(f"{self._ports}/{port}"))
-                return Rewrite({index: _with_ip(family, address, ip)})
-        return None
+                return self._rewrite(index, address, _with_ip(family, address, ip))
+        return self._rewrite(index, address, address)
+
+    def receive(self, is_message: bool, thread: Thread) -> Action:
+        """Report a datagram's source with the port that was asked: resolvers compare them."""
+        place = thread.arguments[4]
+        if is_message:  # the first field of struct msghdr
+            place = int.from_bytes(thread.read(thread.arguments[1], WORD_BYTES), sys.byteorder)
+
+        def restore_port(result: int) -> int:
+            if result >= 0:
+                address = thread.read(place, INET6_ADDRESS_BYTES)
+                if (shown := _shifted(address, -self._offset)) != address:
+                    thread.write(place, shown[:4])
+            return result
+
+        return Rewrite({}, restore_port) if place else None
+
+    def _rewrite(self, index: int, given: bytes, address: bytes) -> Action:
+        address = _shifted(address, self._offset)
+        return None if address == given else Rewrite({index: address})
 
     def _is_for_pod(self, family: int, port: int, address: bytes) -> bool:
         is_inet = self._is_own and port != 0 and family in HOSTS
@@ -99,6 +122,18 @@ def _read(thread: Thread, index: int) -> tuple[int, int, bytes]:
         raise failure(errno.EINVAL)
     address = thread.read(thread.arguments[index], size)
     return int.from_bytes(address[:2], sys.byteorder), int.from_bytes(address[2:4]), address
+
+
+def _shifted(address: bytes, offset: int) -> bytes:
+    """Move a privileged port of a pod or a Service up, or with a negative offset back."""
+    place, port = (
+        HOSTS.get(int.from_bytes(address[:2], sys.byteorder)),
+        int.from_bytes(address[2:4]),
+    )
+    ip = address[place].removeprefix(MAPPED) if place else b""
+    if len(ip) == 4 and ip[0] == 127 and ip[1] and min(port, port + offset) in PRIVILEGED_PORTS:
+        return address[:2] + (port + offset).to_bytes(2) + address[4:]
+    return address
 
 
 def _with_ip(family: int, address: bytes, ip: bytes) -> bytes:

@@ -5,7 +5,7 @@ import errno
 import os
 import struct
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ..system import libc
 from .kernel import CPU, MACHINE
@@ -117,8 +117,7 @@ class Thread:
         return registers[:]
 
     def _set_registers(self, changes: Mapping[int, int], number: int | None = None) -> None:
-        registers = (ctypes.c_long * CPU.register_count)()
-        registers[:] = self.registers
+        registers = (ctypes.c_long * CPU.register_count)(*self.registers)
         for index, value in changes.items():
             registers[index] = value
         if number is not None and MACHINE == "aarch64":
@@ -127,7 +126,7 @@ class Thread:
             registers[CPU.number] = number
         self._transfer(SETREGSET, GENERAL_REGISTERS, registers)
 
-    def _transfer(self, request: int, kind: int, values: "ctypes.Array[ctypes._CData]") -> None:
+    def _transfer(self, request: int, kind: int, values: "ctypes.Array[Any]") -> None:
         vector = struct.pack("PN", ctypes.addressof(values), ctypes.sizeof(values))
         ptrace(request, self.tid, kind, ctypes.create_string_buffer(vector))
 

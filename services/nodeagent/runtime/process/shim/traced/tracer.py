@@ -69,6 +69,9 @@ def enter(spec: Spec, container_pid: int) -> None:
         "uname": partial(ids.uname, spec["hostname"].encode()),
         "kill": partial(ids.kill, container_pid),
     }
+    if spec["high_ports"]:  # only then, because some programs read all their data this way
+        handlers["recvfrom"] = partial(sockets.receive, False)
+        handlers["recvmsg"] = partial(sockets.receive, True)
     # The tracer and its tracees may inspect each other only with the same capabilities.
     confine.drop_now(spec.get("capabilities", ()))
     _become_tracee({CPU.numbers[x]: handlers[x] for x in handlers.keys() & CPU.numbers})
@@ -109,8 +112,8 @@ def _trace(pid: int, tracer: "Tracer") -> NoReturn:
     code = 1
     try:
         code = tracer.run()
-    except BaseException:  # a bug; its traceback goes to the container's log
-        sys.excepthook(*sys.exc_info())  # type: ignore[arg-type]
+    except Exception as error:  # a bug; its traceback goes to the container's log
+        sys.excepthook(type(error), error, error.__traceback__)
     finally:
         os._exit(code if code >= 0 else 128 - code)
 
