@@ -3,13 +3,17 @@
 import socket
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import orjson
 
+from . import forks, run_dir
 from .spec import ClusterError, ClusterSpec
 
 Status = dict[str, Any]
+EXIT_S = 0.5
+"""How long after closing its sockets a killed supervisor may take to exit."""
 
 
 def listen(spec: ClusterSpec) -> socket.socket:
@@ -56,6 +60,19 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
                 status = orjson.loads(line)
                 waiting_for = ", ".join(unready(spec, status)) or "nothing"
                 yield status
+
+
+@contextmanager
+def reporting_signal(supervisor: int) -> Iterator[None]:
+    """Replace a ClusterError if a signal has killed the supervisor. Only its parent can tell."""
+    try:
+        yield
+    except ClusterError as error:
+        if run_dir.wait_gone(supervisor, EXIT_S):
+            with suppress(ChildProcessError):
+                if (code := forks.wait(supervisor)) < 0:
+                    raise ClusterError(f"the supervisor was {forks.describe_exit(code)}") from error
+        raise
 
 
 def nodes(spec: ClusterSpec, timeout_s: float) -> int:

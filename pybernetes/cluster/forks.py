@@ -1,6 +1,7 @@
 """Forked processes that run one function and exit."""
 
 import os
+import signal
 import sys
 from collections.abc import Callable
 
@@ -37,3 +38,11 @@ def fork(main: Callable[[], int]) -> int:
 def wait(pid: int) -> int:
     """Wait for a child to exit; return its exit code, or the negated signal that killed it."""
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+
+def describe_exit(code: int) -> str:
+    """Return an exit code or a negated signal in words, such as `killed by SIGSEGV`."""
+    if code >= 0:
+        return f"exited with {code}"
+    names = {each.value: each.name for each in signal.Signals}  # most real-time signals have none
+    return f"killed by {names.get(-code, f'signal {-code}')}"

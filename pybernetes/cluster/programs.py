@@ -13,6 +13,7 @@ from typing import Any
 
 from pybernetes.linux.process_title import set_process_title
 
+from .forks import describe_exit
 from .log_file import LogFile, last_line
 
 MODULES = {
@@ -66,6 +67,6 @@ def write_to(log: Path) -> None:
 
 def exit_reason(log: Path, code: int) -> str:
     """Return why a process exited: its exit code or signal, and its last log line."""
-    reason = f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
+    reason = describe_exit(code)
     line = last_line(log) if code > 0 else ""
     return f"{reason}: {line}" if line else reason

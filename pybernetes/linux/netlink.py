@@ -191,9 +191,10 @@ class Netlink:
         """Return (link index, address) for every address of every link."""
         addresses = []
         for response in self._request(RTM_GETADDR, NLM_F_DUMP, _address()):
-            _, prefix, _, _, index = IFADDRMSG.unpack_from(response)
-            raw = attributes_in(response[IFADDRMSG.size :])[IFA_LOCAL]
-            addresses.append((index, IPv4Interface((raw, prefix))))
+            family, prefix, _, _, index = IFADDRMSG.unpack_from(response)
+            if family == socket.AF_INET:  # gVisor sends all families
+                raw = attributes_in(response[IFADDRMSG.size :])[IFA_LOCAL]
+                addresses.append((index, IPv4Interface((raw, prefix))))
         return addresses
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
@@ -299,7 +300,8 @@ class Netlink:
 
     def dump(self, kind: int, family: int = socket.AF_INET) -> list[bytes]:
         """Return all routes, rules or neighbors. Each starts with a header of RTMSG's size."""
-        return self._request(kind, NLM_F_DUMP, RTMSG.pack(family, *[0] * 8))
+        responses = self._request(kind, NLM_F_DUMP, RTMSG.pack(family, *[0] * 8))
+        return [each for each in responses if each[0] == family]  # gVisor sends all families
 
     def _local_route(self, network: IPv4Network, owner: int) -> bytes:
         loopback = self.index("lo")

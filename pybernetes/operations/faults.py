@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
-from pybernetes.cluster import run_dir
+from pybernetes.cluster import forks, run_dir
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
@@ -102,7 +102,9 @@ def run(
         finally:
             process.kill()  # if this thread was interrupted
     if process.returncode != 0:
-        raise ClusterError(errors.strip() or f"`pybernetes {arguments[0]}` failed")
+        ending = f"`pybernetes {arguments[0]}` failed: {forks.describe_exit(process.returncode)}"
+        is_explained = process.returncode > 0 and errors.strip()
+        raise ClusterError(errors.strip() if is_explained else f"{errors}{ending}")
 
 
 def _signal(spec: ClusterSpec, name: str, number: int) -> int:

@@ -107,7 +107,8 @@ def bring_up(
             return bring_up(directory, name, size, timeout_s)
         was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
         spec, supervisor = _start(spec, saved, overrides, owner, etcd_content, reserved)
-        _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
+        with control.reporting_signal(supervisor):
+            _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
     local.require_member(spec)
     _refuse_live_changes(spec, saved)
@@ -129,7 +130,8 @@ def bring_up(
         spec = resizing.resize(spec, running, supervisor)
     if is_resized:
         node_sizes.wait_resized(spec, timeout_s)
-    _wait_ready(spec, timeout_s, started_s)
+    with control.reporting_signal(supervisor):
+        _wait_ready(spec, timeout_s, started_s)
     if not spec.max_nodes:  # otherwise the autoscaler adopts them
         resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
     return spec

@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from pybernetes.cluster.spec import ClusterError
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
+from pybernetes.operations import status
 
 from .waiting import events_of
 
@@ -27,6 +28,7 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
         report = each.operator.report() if each.operator.pid else ""
         reports += [] if report in error_text else [report]
         outputs[f"operator-{number}.log"] = each.operator.output
+    reports += _exits(pyb.cluster.spec)
     try:
         files = outputs | pyb.cluster.run(_collect(pyb._operations))
         directory.mkdir(parents=True, exist_ok=True)
@@ -40,6 +42,15 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     if pyb.cluster.spec is not None:
         lines.append(f"Logs of the cluster components: {pyb.cluster.spec.logs}")
     return "\n".join(lines)
+
+
+def _exits(spec: ClusterSpec | None) -> list[str]:
+    """Return a line for each supervised service that has exited, with the cause."""
+    observed = None if spec is None else status.observe(spec)
+    processes = observed["processes"] if observed else []
+    return [
+        f"Last exit of {each['name']}: {each['detail']}" for each in processes if each["detail"]
+    ]
 
 
 async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:

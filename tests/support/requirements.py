@@ -129,6 +129,7 @@ REQUIREMENTS = {
     "openssl": Requirement("openssl"),
     "prometheus": Requirement("prometheus"),
     "promtool": Requirement("prometheus"),
+    "runsc": Requirement("runsc", implies=("root", "setpriv")),
     "setpriv": Requirement("util-linux"),
     "sudo": Requirement("sudo"),
     "systemd": Requirement(

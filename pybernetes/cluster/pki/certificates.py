@@ -60,7 +60,10 @@ class Issuing:
         """Wait until the kubeconfig is written, too. Raises ClusterError."""
         self.wait_for_services()
         pid, self._pid = self._pid, 0
-        if pid and forks.wait(pid) != 0:
+        code = forks.wait(pid) if pid else 0
+        if code < 0:
+            raise ClusterError(f"the certificate issuer was {forks.describe_exit(code)}")
+        if code:
             raise ClusterError(
                 f"the certificates in {self._spec.pki} could not be created; the reason is printed"
                 f" above or in {self._spec.logs / 'supervisor.log'}"

@@ -70,7 +70,7 @@ class Schedule:
             return False
         code = os.waitstatus_to_exitcode(status)
         if code not in (0, FAILED):
-            reason = f"it exited with {code}; see logs/supervisor.log"
+            reason = f"{forks.describe_exit(code)}; see logs/supervisor.log"
             history.record_failure(spec, f"it took over {DURATION_MAX_S} s" if is_late else reason)
         self._worker, self._history = 0, history.read(spec)
         return True

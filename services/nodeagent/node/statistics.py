@@ -186,7 +186,7 @@ class Statistics:
             booted_at=self._booted_at,
             meminfo={line.partition(":")[0]: int(line.split()[1]) for line in meminfo},
             pids=int(read_kernel_file(LOADAVG).split()[3].partition("/")[2]),
-            pids_max=int(read_kernel_file(PID_MAX)),
+            pids_max=int(_read_optional(PID_MAX) or 0) or None,
             disk=disk_of(data_dir),
             image_disk=disk_of(runtime_dir) if runtime_dir else None,
             pods=self.meter.cgroup_usage() or (containers if is_summed else None),

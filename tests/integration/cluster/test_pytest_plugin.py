@@ -119,6 +119,7 @@ def test_a_crd_in_each_test(pyb: Pyb, scope):
 
 
 def test_what_never_comes(pyb: Pyb):
+    pyb.cluster.kill("proxy")
     pyb.apply(WEB.replace("python3", "no-such-program"))
     pyb.wait("deployment", "web", "Available", timeout_s=2)
 """
@@ -145,6 +146,7 @@ def test_fixtures_work_rootless(pytester: pytest.Pytester) -> None:
             "Objects, events and logs: left/*",
         ]
     )
+    assert "Last exit of proxy: killed by SIGKILL" in run.stdout.lines
     (failure_dir,) = (pytester.path / "left").iterdir()
     assert {"events.txt", "objects.yaml"} < {each.name for each in failure_dir.iterdir()}
 

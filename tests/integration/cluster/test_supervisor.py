@@ -96,10 +96,12 @@ def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_pat
     settings["PYBERNETES_TRANSPORT"] = "grpcio"
     env = {**os.environ, **settings}
     try:
-        with subprocess.Popen(cluster.up_command, env=env, stdout=subprocess.PIPE) as up:
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        with subprocess.Popen(cluster.up_command, env=env, **pipes) as up:
             assert b" is ready" in up.stdout.readline()
             faults.kill(cluster.spec, "supervisor")
             assert up.wait() == 1
+            assert up.stderr.read() == b"pybernetes: the supervisor was killed by SIGKILL\n"
         assert launch.read(cluster.spec).settings.items() >= settings.items()
         assert cluster.spec.transport == "grpcio"
     finally:

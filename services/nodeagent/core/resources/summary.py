@@ -74,7 +74,8 @@ class Node:
     meminfo: Mapping[str, int]
     """The values of /proc/meminfo, in KiB."""
     pids: int
-    pids_max: int
+    pids_max: int | None
+    """None if the kernel reports no limit, as in gVisor."""
     disk: Disk
     image_disk: Disk | None = None
     """The image file system; None if images are on `disk`."""

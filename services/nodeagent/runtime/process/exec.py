@@ -16,15 +16,14 @@ from io import FileIO
 from pathlib import Path
 
 from .files import KILLED
+from .shim.descriptors import is_readable
+from .shim.terminal import open_peer
 from .shims import Connection
 
 CHUNK_BYTES = 1 << 16
 
 END_OF_INPUT = b"\x04"
 """The terminal's EOF character, Ctrl-D."""
-
-TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
-"""Linux ioctls on a PTY master: unlock the peer, and open it."""
 
 Start = Callable[..., Awaitable[Connection]]
 """Starts the command with `descriptors` as its stdin, stdout and stderr."""
@@ -48,6 +47,10 @@ class ProcessExec:
         self._is_terminal = is_terminal
         self._files = [*outputs.values(), *([stdin] if stdin else [])]
         self._waits: set[ExitStack] = set()
+        # gVisor does not report a PTY's end. The shim's socket is readable from the exit on.
+        sockets = [self._shim.get_extra_info("socket")] if is_terminal else []
+        self._exits = [FileIO(os.dup(each.fileno())) for each in sockets]
+        self._files += self._exits
         for file in self._files:
             os.set_blocking(file.fileno(), False)
 
@@ -74,11 +77,12 @@ class ProcessExec:
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
         remaining = dict(self._outputs)
         while remaining:
-            await self._ready(remaining.values(), to_write=False)
+            await self._ready([*remaining.values(), *self._exits], to_write=False)
+            has_exited = any(each.closed or is_readable(each.fileno()) for each in self._exits)
             for name, file in list(remaining.items()):
                 if data := _read(file):
                     yield name, data
-                elif data is not None:
+                elif data is not None or has_exited:
                     del remaining[name]
 
     async def wait(self) -> int:
@@ -158,7 +162,6 @@ def _open_terminal(terminals: Path, ours: ExitStack, theirs: ExitStack) -> tuple
     `openpty` would allocate one on the host, whose name the container could not resolve.
     """
     master = ours.enter_context(FileIO(os.open(terminals, os.O_RDWR | os.O_NOCTTY), "r+"))
-    fcntl.ioctl(master, TIOCSPTLCK, struct.pack("i", 0))
-    peer = fcntl.ioctl(master, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
+    peer = open_peer(master.fileno())
     theirs.callback(os.close, peer)
     return master, peer

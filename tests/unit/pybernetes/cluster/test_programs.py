@@ -61,5 +61,6 @@ def test_the_exit_reason_has_the_exit_code_and_the_last_log_line(tmp_path: Path)
     log.write_text("starting\nno such disk\n\n")
     assert exit_reason(log, 1) == "exited with 1: no such disk"
     assert exit_reason(log, -9) == "killed by SIGKILL"
+    assert exit_reason(log, -40) == "killed by signal 40"
     log.write_text("")
     assert exit_reason(log, 3) == "exited with 3"

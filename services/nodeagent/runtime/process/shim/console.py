@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
+from .descriptors import is_readable
 from .log import Log
 from .terminal import resize
 from .types import Spec, Streams
@@ -113,6 +114,8 @@ class Console:
             if has_exited:
                 kill_remaining()
                 self.poll_once(None)
+                if self.terminal in self.outputs and not is_readable(self.terminal):
+                    self.end_output(self.terminal)  # gVisor does not report a PTY's end
         self.listener.close()
         for client in list(self.clients.values()):
             client.connection.settimeout(STALL_TIMEOUT_S)
@@ -173,11 +176,7 @@ class Console:
         except OSError:  # a PTY reports an error when its other side has closed
             data = b""
         if not data:
-            self.log.end(stream)
-            del self.outputs[descriptor]
-            if descriptor == self.stdin:
-                self.stdin = None
-            os.close(descriptor)
+            self.end_output(descriptor)
             return
         self.log.feed(stream, data)
         for client in list(self.clients.values()):
@@ -185,6 +184,13 @@ class Console:
                 client.send_frame(STDOUT if stream == "stdout" else STDERR, data)
             except OSError:
                 self.drop(client)
+
+    def end_output(self, descriptor: int) -> None:
+        """Close an output stream, and log its unfinished line."""
+        self.log.end(self.outputs.pop(descriptor))
+        if descriptor == self.stdin:
+            self.stdin = None
+        os.close(descriptor)
 
     def accept(self) -> None:
         """Accept a new client."""

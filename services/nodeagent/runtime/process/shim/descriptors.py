@@ -1,5 +1,6 @@
-"""Receives file descriptors over a socket."""
+"""Receives file descriptors over a socket, and polls them."""
 
+import select
 import socket
 import struct
 
@@ -14,3 +15,10 @@ def receive(connection: socket.socket, size: int, descriptors_max: int) -> tuple
     ancillary_size = socket.CMSG_SPACE(descriptors_max * DESCRIPTOR.size)
     data, ancillary, _, _ = connection.recvmsg(size, ancillary_size, socket.MSG_CMSG_CLOEXEC)
     return data, [fd for _, _, each in ancillary for (fd,) in DESCRIPTOR.iter_unpack(each)]
+
+
+def is_readable(descriptor: int) -> bool:
+    """Return whether a read would return at once."""
+    poll = select.poll()
+    poll.register(descriptor, select.POLLIN)
+    return bool(poll.poll(0))
