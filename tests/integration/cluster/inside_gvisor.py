@@ -57,7 +57,8 @@ def is_restarted(pod) -> bool:
     return status["restartCount"] == 1 and status["ready"]
 
 
-def test_a_cluster_runs_pods_across_an_agents_crash_and_leaves_nothing(pyb: Pyb) -> None:
+def test_a_cluster_runs_pods_across_an_agents_crash_and_leaves_nothing(pyb_factory) -> None:
+    pyb = pyb_factory.in_processes().namespace()
     spec = pyb.cluster.spec
     assert spec is not None
     cluster = LocalCluster.of(spec)
