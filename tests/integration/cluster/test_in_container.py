@@ -1,37 +1,28 @@
-"""Pybernetes inside a container, imitated with Docker's capabilities, seccomp and mounts."""
+"""Pybernetes inside a container: a real one with Docker's defaults, and imitated others."""
 
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 from pybernetes.machinery.host_restrictions import (
     CGROUPS_READ_ONLY,
     UNPRIVILEGED_CONTAINER,
+    WITHOUT_PRIVILEGES,
     format_waiting,
 )
 from pybernetes.testing.ports import free_port
 from tests.support.image_layers import Entry, image, layer
 from tests.support.local_cluster import PYBERNETES, run
+from tests.support.unprivileged import IMITATED, in_docker, inner_pytest
 
 from ..node.test_image_load import docker_archive
 
 pytestmark = [pytest.mark.needs("root"), pytest.mark.timeout(300)]
 
 WAIT_S = 120
-UNPRIVILEGED = """
-import json, os, sys
-from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
-from pybernetes.services.nodeagent.core.pods.security import Security
-from pybernetes.services.nodeagent.runtime.process import seccomp
-from pybernetes.services.nodeagent.runtime.process.shim import confine
-
-default = capabilities(Security())
-confine.load(seccomp.compiled(json.dumps(seccomp.runtime_default(default)), default))
-confine.retain_only(numbers(default))
-os.execv(sys.argv[1], sys.argv[1:])
-"""
 PRIVILEGED = """
 set -e; ip link set lo up
 for each in /etc/hosts /etc/hostname /etc/resolv.conf; do mount --bind $each $each; done
@@ -73,11 +64,25 @@ def status(found):
     return (found["status"].get("containerStatuses") or [{"state": {}}])[0]
 
 
+@pytest.mark.needs("docker", "kubectl", "postgres", "curl")
+@pytest.mark.timeout(630)
+@pytest.mark.parametrize(
+    "options",
+    [(), ("--user=65534:65534", "--sysctl=net.ipv4.ip_unprivileged_port_start=1024")],
+    ids=["root", "user without privileged ports"],
+)
+def test_the_quick_start_and_workloads_run_in_a_default_docker_container(options):
+    command = inner_pytest(Path(__file__).with_name("inside_unprivileged.py"))
+    assert (
+        in_docker(*command, options=options, timeout_s=600).splitlines()[-1].startswith("2 passed")
+    )
+
+
 @pytest.mark.needs("libseccomp")
-def test_in_an_unprivileged_container_pods_run_or_report_the_fix(pyb_factory, tmp_path):
+def test_without_namespaces_and_ptrace_pods_run_or_report_the_fix(pyb_factory, tmp_path):
     def pybernetes(*arguments):
         data_dir_flag = f"--data-dir={tmp_path / 'data'}"
-        return run(sys.executable, "-c", UNPRIVILEGED, PYBERNETES, *arguments, data_dir_flag)
+        return run(*IMITATED, "--no-ptrace", PYBERNETES, *arguments, data_dir_flag)
 
     app_image = image(layer(Entry("etc/motd", owner=7), Entry("var/.wh..wh..opq")), Cmd=["run"])
     other_user = {
@@ -89,7 +94,7 @@ def test_in_an_unprivileged_container_pods_run_or_report_the_fix(pyb_factory, tm
         "up", "--runtime=process", f"--api-port={free_port()}", f"--owner={os.getpid()}"
     )
     try:
-        assert str(UNPRIVILEGED_CONTAINER) in output
+        assert f"{UNPRIVILEGED_CONTAINER}\n{WITHOUT_PRIVILEGES}" in output
         assert "app:1" in pybernetes("load", docker_archive(tmp_path / "app", app_image, "app:1"))
         with pyb_factory.existing(tmp_path / "data/kubeconfig") as cluster:
             pyb = cluster.namespace()
@@ -118,6 +123,9 @@ def test_in_an_unprivileged_container_pods_run_or_report_the_fix(pyb_factory, tm
             pyb.settle()
             messages = {each["message"] for each in pyb.list("events")}
             assert f"memory limits are not enforced: {CGROUPS_READ_ONLY}" in messages
+        assert "a pod can reach a Service" in pybernetes("doctor")
+        pybernetes("down")
+        assert "Warning: No pod can start" in pybernetes("up", "--full", f"--owner={os.getpid()}")
     finally:
         pybernetes("down", "--purge")
 

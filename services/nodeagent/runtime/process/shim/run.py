@@ -75,11 +75,6 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     console.run(exit_fd, lambda: kill_remaining(spec, pid))
     _, status = os.waitpid(pid, 0)
     record_exit(directory, spec, os.waitstatus_to_exitcode(status))
-    if spec.get("traced"):  # its links keep the layers' files on disk; the agent
-        # removes whatever this leaves
-        from shutil import rmtree
-
-        rmtree(spec["scratch"], ignore_errors=True)
     return 0
 
 

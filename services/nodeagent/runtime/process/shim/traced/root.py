@@ -102,6 +102,8 @@ class Root:
         resolved, names, links = b"", path.split(b"/")[::-1], 0
         while names:
             name = names.pop()
+            if name == b".." and must_exist:
+                os.stat(self.on_host(resolved) + b"/")  # it must be a directory
             if name in (b"", b".", b".."):
                 resolved = resolved.rpartition(b"/")[0] if name == b".." else resolved
                 continue

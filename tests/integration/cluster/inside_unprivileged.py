@@ -1,0 +1,139 @@
+"""The test that runs in a default Docker container and in gVisor, where pods get a tracer."""
+
+import signal
+from pathlib import Path
+
+import pytest
+
+from pybernetes.cluster.spec import load
+from tests.support import debian_images
+from tests.support.document_steps import steps
+from tests.support.image_layers import Entry, archive, busybox, layer
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.paths import ROOT
+
+WAIT_S = 240
+WORKLOADS = """
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: page}
+data: {index.html: from a ConfigMap}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: password}
+stringData: {text: from a Secret}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: site}
+spec: {selector: {app: site}, ports: [{port: 80}]}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: site}
+spec:
+  replicas: 2
+  podManagementPolicy: Parallel
+  selector: {matchLabels: {app: site}}
+  template:
+    metadata: {labels: {app: site}}
+    spec:
+      terminationGracePeriodSeconds: 5
+      volumes: [{name: page, configMap: {name: page}}]
+      containers:
+      - name: site
+        image: traefik/whoami
+        imagePullPolicy: Never
+        volumeMounts: [{name: page, mountPath: /www}]
+        readinessProbe: {httpGet: {port: 80}, periodSeconds: 1, timeoutSeconds: 30}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: db}
+spec: {selector: {app: db}, ports: [{port: 5432}]}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      volumes: [{name: password, secret: {secretName: password}}]
+      containers:
+      - name: db
+        image: postgres
+        env: [{name: PGDATA, value: /data/pg}, {name: PGUSER, value: postgres}]
+        volumeMounts: [{name: data, mountPath: /data}, {name: password, mountPath: /password}]
+        readinessProbe:
+          exec: {command: [pg_isready, -h, 127.0.0.1]}
+          periodSeconds: 2
+          timeoutSeconds: 30
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory):
+    """The cluster of the README's quick start, which has run until before `down`."""
+    image = tmp_path_factory.mktemp("image") / "whoami.tar"
+    files = layer(Entry("www/index.html", b"from the image"))
+    server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
+    image.write_bytes(archive("traefik/whoami:latest", busybox(), files, Cmd=server))
+    up, *middle, down = (x.command for x in steps((ROOT / "README.md").read_text(), "quick start"))
+    try:
+        script = "\n".join([up, f"pybernetes load {image}", *middle])
+        output = run("bash", "-ec", f"{{ {script}; }} 2>&1", timeout_s=WAIT_S)
+        assert "Pods have no isolation, resource limits or NetworkPolicies, because" in output
+        assert "Warning" not in output
+        assert output.endswith("from the image")
+        yield LocalCluster.of(load(Path.home() / ".pybernetes"))
+    finally:
+        run(*down.split(), "--purge", timeout_s=WAIT_S)
+
+
+def test_doctor_is_content(cluster: LocalCluster) -> None:
+    report = run(PYBERNETES, "doctor", timeout_s=WAIT_S)
+    assert "a pod can resolve a Service's name" in report
+    assert "sudo" not in report
+
+
+def test_workloads_have_their_volumes_and_ports_across_restarts(cluster, pyb_factory, tmp_path):
+    def sql(host: str, query: str) -> str:
+        return pyb.exec("db-0", "psql", "-h", host, "-Atc", query).strip()
+
+    def wait_for_pods() -> None:
+        pyb.settle(WAIT_S)
+        for name in ("site-0", "site-1", "db-0"):
+            pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
+        pyb.settle(WAIT_S)
+
+    (image := tmp_path / "postgres.tar").write_bytes(debian_images.postgres())
+    run(PYBERNETES, "load", image, timeout_s=WAIT_S)
+    pyb = pyb_factory.existing(cluster.data_dir / "kubeconfig").in_namespace("default")
+    pyb.apply(WORKLOADS)
+    wait_for_pods()
+    sql("db", "create table notes as select 'kept' as text")
+    assert pyb.exec("db-0", "wget", "-qO-", "site.default.svc") == "from a ConfigMap"
+    assert pyb.exec("db-0", "cat", "/password/text") == "from a Secret"
+    account = "/var/run/secrets/kubernetes.io/serviceaccount"
+    assert pyb.exec("db-0", "cat", f"{account}/namespace") == "default"
+    assert "ready to accept connections" in pyb.logs("db-0")
+    assert {x["reason"] for x in pyb.list("events")} & {"NotIsolated", "FailedListen"} == {
+        "NotIsolated"
+    }
+
+    started = sql("/var/run/postgresql", "select pg_postmaster_start_time()")
+    cluster.kill("node-1", signal.SIGKILL)
+    run(PYBERNETES, "up", timeout_s=WAIT_S)
+    assert sql("127.0.0.1", "select pg_postmaster_start_time()") == started
+
+    run(PYBERNETES, "down", timeout_s=WAIT_S)
+    run(PYBERNETES, "up", timeout_s=WAIT_S)
+    wait_for_pods()
+    assert "was shut down at" in pyb.logs("db-0")
+    assert sql("db", "select text from notes") == "kept"
