@@ -15,14 +15,14 @@ UNCHANGED = ID_MASK = 0xFFFFFFFF
 ID_BYTES, GROUPS_MAX = 4, 65536
 NAME_BYTES = 65
 """The size of each field of struct utsname; the second is the hostname."""
-PR_SET_DUMPABLE, PR_CAPBSET_DROP, PR_SET_SECUREBITS = 4, 24, 28
+PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_CAPBSET_DROP, PR_SET_SECUREBITS = 4, 8, 24, 28
 
 
 def _change(kind: str, count: int, thread: Thread) -> Action:
     """Handle setuid, setreuid or setresuid, which take 1, 2 and 3 IDs, or the same for groups."""
     old: Ids = getattr(thread, kind)
     given = [each & ID_MASK for each in thread.arguments[:count]]
-    is_root = thread.uids[1] == 0
+    is_root = thread.uids[1] == 0 or thread.keeps_capabilities
     if not (is_root or {*given} <= {*old, UNCHANGED}):
         return -errno.EPERM
     if count == 1:
@@ -52,7 +52,7 @@ def _getgroups(thread: Thread) -> Action:
 
 
 def _setgroups(thread: Thread) -> Action:
-    if thread.uids[1] != 0:
+    if thread.uids[1] != 0 and not thread.keeps_capabilities:
         return -errno.EPERM
     if not 0 <= (count := as_int(thread.arguments[0])) <= GROUPS_MAX:
         return -errno.EINVAL
@@ -62,12 +62,9 @@ def _setgroups(thread: Thread) -> Action:
 
 def _prctl(thread: Thread) -> Action:
     """Keep the process readable for the tracer, and let its root drop what it never had."""
-    is_ignored = as_int(thread.arguments[0]) in (
-        PR_SET_DUMPABLE,
-        PR_CAPBSET_DROP,
-        PR_SET_SECUREBITS,
-    )
-    return 0 if is_ignored else None
+    if (option := as_int(thread.arguments[0])) == PR_SET_KEEPCAPS and thread.uids[1] == 0:
+        thread.keeps_capabilities = bool(thread.arguments[1])
+    return 0 if option in (PR_SET_DUMPABLE, PR_CAPBSET_DROP, PR_SET_SECUREBITS) else None
 
 
 def uname(hostname: bytes, thread: Thread) -> Action:

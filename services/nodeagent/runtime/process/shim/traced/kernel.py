@@ -12,15 +12,16 @@ from typing import NamedTuple
 
 X86_64 = """
 open 2 stat 4 fstat 5 lstat 6 mmap 9 access 21 connect 42 sendto 44 recvfrom 45 recvmsg 47 bind 49
-execve 59 kill 62 uname 63 truncate 76 getcwd 79 chdir 80 rename 82 mkdir 83 rmdir 84 creat 85
-link 86 unlink 87 symlink 88 readlink 89 chmod 90 fchmod 91 chown 92 fchown 93 lchown 94 getuid 102
-getgid 104 setuid 105 setgid 106 geteuid 107 getegid 108 setreuid 113 setregid 114 getgroups 115
-setgroups 116 setresuid 117 getresuid 118 setresgid 119 getresgid 120 capset 126 utime 132 mknod 133
-statfs 137 prctl 157 chroot 161 setxattr 188 lsetxattr 189 fsetxattr 190 getxattr 191 lgetxattr 192
-listxattr 194 llistxattr 195 removexattr 197 lremovexattr 198 fremovexattr 199 utimes 235
-inotify_add_watch 254 openat 257 mkdirat 258 mknodat 259 fchownat 260 futimesat 261 newfstatat 262
-unlinkat 263 renameat 264 linkat 265 symlinkat 266 readlinkat 267 fchmodat 268 faccessat 269
-utimensat 280 name_to_handle_at 303 renameat2 316 execveat 322 statx 332
+getsockname 51 getsockopt 55 clone 56 execve 59 kill 62 uname 63 truncate 76 getcwd 79 chdir 80
+rename 82 mkdir 83 rmdir 84 creat 85 link 86 unlink 87 symlink 88 readlink 89 chmod 90 fchmod 91
+chown 92 fchown 93 lchown 94 getuid 102 getgid 104 setuid 105 setgid 106 geteuid 107 getegid 108
+setreuid 113 setregid 114 getgroups 115 setgroups 116 setresuid 117 getresuid 118 setresgid 119
+getresgid 120 capset 126 utime 132 mknod 133 statfs 137 prctl 157 chroot 161 setxattr 188
+lsetxattr 189 fsetxattr 190 getxattr 191 lgetxattr 192 listxattr 194 llistxattr 195 removexattr 197
+lremovexattr 198 fremovexattr 199 utimes 235 inotify_add_watch 254 openat 257 mkdirat 258
+mknodat 259 fchownat 260 futimesat 261 newfstatat 262 unlinkat 263 renameat 264 linkat 265
+symlinkat 266 readlinkat 267 fchmodat 268 faccessat 269 utimensat 280 name_to_handle_at 303
+renameat2 316 execveat 322 statx 332
 """
 AARCH64 = """
 setxattr 5 lsetxattr 6 fsetxattr 7 getxattr 8 lgetxattr 9 listxattr 11 llistxattr 12 removexattr 14
@@ -29,11 +30,11 @@ symlinkat 36 linkat 37 renameat 38 statfs 43 truncate 45 faccessat 48 chdir 49 c
 fchmodat 53 fchownat 54 fchown 55 openat 56 readlinkat 78 newfstatat 79 fstat 80 utimensat 88
 capset 91 kill 129 setregid 143 setgid 144 setreuid 145 setuid 146 setresuid 147 getresuid 148
 setresgid 149 getresgid 150 getgroups 158 setgroups 159 uname 160 prctl 167 getuid 174 geteuid 175
-getgid 176 getegid 177 bind 200 connect 203 sendto 206 recvfrom 207 recvmsg 212 execve 221 mmap 222
-name_to_handle_at 264 renameat2 276 execveat 281 statx 291
+getgid 176 getegid 177 bind 200 connect 203 getsockname 204 sendto 206 recvfrom 207 getsockopt 209
+recvmsg 212 clone 220 execve 221 mmap 222 name_to_handle_at 264 renameat2 276 execveat 281 statx 291
 """
-COMMON = "io_uring_setup 425 openat2 437 faccessat2 439 fchmodat2 452"
-MISSING = ("execveat", "io_uring_setup", "name_to_handle_at", "openat2")
+COMMON = "io_uring_setup 425 clone3 435 openat2 437 faccessat2 439 fchmodat2 452"
+MISSING = ("clone3", "execveat", "io_uring_setup", "name_to_handle_at", "openat2")
 """Calls that fail as on an older kernel, for which programs have a fallback. So do newer ones."""
 LOAD, IF_EQUAL, IF_GREATER, RETURN = 0x20, 0x15, 0x25, 0x06
 ALLOW, TRACE, FAIL = 0x7FFF0000, 0x7FF00000, 0x00050000 | errno.ENOSYS

@@ -38,8 +38,8 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
             elif stat.S_ISREG(mode):
                 if not mode & stat.S_IRUSR:  # such as /etc/shadow, which its root must read
                     os.chmod(source, stat.S_IMODE(mode) | stat.S_IRUSR)
-                _link(source.path, path, copies)
-                shared.append(os.lstat(path).st_ino)
+                if link(source.path, path, copies):
+                    shared.append(os.lstat(path).st_ino)
     for directory, original in directories:  # the container's root may write to all of them
         os.chmod(directory, stat.S_IMODE(original.st_mode) | stat.S_IRWXU)
         os.utime(directory, ns=(original.st_atime_ns, original.st_mtime_ns))
@@ -47,17 +47,19 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
         shared.tofile(file)
 
 
-def _link(source: str, path: str, copies: dict[int, str]) -> None:
-    """Link a file; on another file system, copy it once for all its names."""
+def link(source: str, path: str, copies: dict[int, str]) -> bool:
+    """Link a file and return True; on another file system, copy it once for all its names."""
     try:
         os.link(source, path)
     except OSError as error:
         if error.errno not in CANNOT_LINK:
             raise
         if (first := copies.setdefault(os.stat(source).st_ino, path)) != path:
-            _link(first, path, {})
+            link(first, path, {})
         else:
             shutil.copy2(source, path)
+        return False
+    return True
 
 
 class SharedFiles:
@@ -79,12 +81,13 @@ class SharedFiles:
             found = os.stat(path, follow_symlinks=follow)
         except FileNotFoundError:
             return False
-        is_linked = stat.S_ISREG(found.st_mode) and found.st_nlink > 1
+        # A descriptor may still lead to a file whose link the container has removed.
+        is_linked = stat.S_ISREG(found.st_mode) and (follow or found.st_nlink > 1)
         return is_linked and found.st_dev == self._ids[0] and found.st_ino in self._ids[1]
 
     def copy_up(self, path: bytes) -> bytes:
         """Replace one by a copy, and return its path. Raises OSError."""
-        path, partial = os.path.realpath(path), self._list + b".partial"
+        path, partial = os.path.realpath(path).removesuffix(b" (deleted)"), self._list + b".partial"
         with open(self._list) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # each `kubectl exec` has a tracer of its own
             if self.has(path):

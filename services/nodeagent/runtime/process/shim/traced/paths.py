@@ -36,7 +36,7 @@ def _at(path: int, use: int = READ, flags: int | None = None) -> Name:
 
 
 NAMES: dict[str, tuple[Name, ...]] = {
-    **dict.fromkeys(("chdir", "getxattr", "listxattr", "statfs"), (Name(0),)),
+    **dict.fromkeys(("chdir", "getxattr", "listxattr"), (Name(0),)),
     **dict.fromkeys(("lgetxattr", "llistxattr"), (Name(0, follows=False),)),
     **dict.fromkeys(("chmod", "creat", "truncate", "utime", "utimes"), (Name(0, CHANGE),)),
     **dict.fromkeys(("setxattr", "removexattr"), (Name(0, CHANGE),)),
@@ -92,8 +92,8 @@ def _translate(root: Root, thread: Thread, *names: Name) -> dict[int, Value]:
     mounts = set()
     for name in names:
         if (found := _find(root, thread, name)) is None:
-            if name.use == CHANGE and name.directory is not None:
-                _refuse_shared(root, thread)
+            if name.use == CHANGE and name.directory is not None and (own := _own(root, thread)):
+                arguments[name.path] = own
             continue
         path, ending = found
         host = root.on_host(path)
@@ -112,10 +112,27 @@ def _translate(root: Root, thread: Thread, *names: Name) -> dict[int, Value]:
     return arguments
 
 
-def _refuse_shared(root: Root, thread: Thread) -> None:
-    """Refuse to change a layer's file through the descriptor in the first argument."""
-    if root.shared.has(b"/proc/%d/fd/%d" % (thread.tid, as_int(thread.arguments[0]))):
-        raise failure(errno.EROFS)
+def _own(root: Root, thread: Thread) -> bytes | None:
+    """If the descriptor in the first argument is a layer's file, return the path of its copy."""
+    link = b"/proc/%d/fd/%d" % (thread.tid, as_int(thread.arguments[0]))
+    return root.shared.copy_up(link) if root.shared.has(link) else None
+
+
+def _fchmod(root: Root, thread: Thread) -> Action:
+    if own := _own(root, thread):
+        os.chmod(own, thread.arguments[1] & 0o7777)
+    return 0 if own else None
+
+
+def _statfs(root: Root, thread: Thread) -> Action:
+    """Report the host's /dev/shm, because glibc before 2.34 insists on a tmpfs there."""
+    is_shm = thread.read_path(thread.arguments[0]).rstrip(b"/") == b"/dev/shm"
+    return None if is_shm else Rewrite(_translate(root, thread, Name(0)))
+
+
+def _chroot(root: Root, thread: Thread) -> Action:
+    """Allow only `/`, with which entry points switch users: `chroot --userspec=USER /`."""
+    return -errno.EPERM if (_find(root, thread, Name(0)) or b"/")[0] else 0
 
 
 def _plain(names: tuple[Name, ...], root: Root, thread: Thread) -> Action:
@@ -186,8 +203,9 @@ HANDLERS: dict[str, Callable[[Root, Thread], Action]] = {
     "fchown": partial(_chown, ()),
     "fchownat": partial(_chown, (_at(1, CHECK, 4),)),
     "lchown": partial(_chown, (Name(0, CHECK, follows=False),)),
-    "chroot": lambda _root, _thread: -errno.EPERM,
-    **dict.fromkeys(("fchmod", "fremovexattr", "fsetxattr"), _refuse_shared),
+    "chroot": _chroot,
+    "fchmod": _fchmod,
+    **dict.fromkeys(("fremovexattr", "fsetxattr"), lambda *x: -errno.ENOTSUP if _own(*x) else None),
     "getcwd": _getcwd,
     "open": partial(_open, Name(0)),
     "openat": partial(_open, _at(1)),
@@ -197,5 +215,6 @@ HANDLERS: dict[str, Callable[[Root, Thread], Action]] = {
     "lstat": partial(_stat, (Name(0, follows=False),), 1, CPU.owner_at),
     "newfstatat": partial(_stat, (_at(1, flags=3),), 2, CPU.owner_at),
     "stat": partial(_stat, (Name(0),), 1, CPU.owner_at),
+    "statfs": _statfs,
     "statx": partial(_stat, (_at(1, flags=2),), 4, STATX_OWNER_AT),
 }

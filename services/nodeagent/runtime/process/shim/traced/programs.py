@@ -75,16 +75,15 @@ def _with_interpreter(root: Root, thread: Thread, path: bytes, head: bytes) -> b
         if (interpreter := _executable(root, resolved)) == resolved:
             return host
         copy = root.programs + path
-        expected = (original.st_mtime_ns, original.st_size + len(interpreter) + 1)
-        if not (
-            os.path.exists(copy) and ((old := os.stat(copy)).st_mtime_ns, old.st_size) == expected
-        ):
-            _copy(file.fileno(), copy, first + index * SEGMENT.size, interpreter + b"\0")
+        # A layer's file never changes, but its ctime does whenever a container starts.
+        stamp = original.st_ino if root.shared.has(host, follow=False) else original.st_ctime_ns
+        if not (os.path.exists(copy) and os.stat(copy).st_mtime_ns == stamp):
+            _copy(file.fileno(), copy, first + index * SEGMENT.size, interpreter + b"\0", stamp)
     return copy
 
 
-def _copy(source: int, target: bytes, header_at: int, interpreter: bytes) -> None:
-    """Copy a program, with its mtime, and append another interpreter."""
+def _copy(source: int, target: bytes, header_at: int, interpreter: bytes, stamp: int) -> None:
+    """Copy a program and append another interpreter. The stamp becomes its mtime."""
     os.makedirs(os.path.dirname(target), exist_ok=True)
     original, partial = os.fstat(source), b"%s.%d" % (target, os.getpid())
     copy = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o755)
@@ -95,7 +94,7 @@ def _copy(source: int, target: bytes, header_at: int, interpreter: bytes) -> Non
         os.write(copy, interpreter)
         os.pwrite(copy, struct.pack("<Q", size), header_at + OFFSET_AT)
         os.pwrite(copy, struct.pack("<Q", len(interpreter)), header_at + SIZE_AT)
-        os.utime(copy, ns=(original.st_atime_ns, original.st_mtime_ns))
+        os.utime(copy, ns=(stamp, stamp))
     finally:
         os.close(copy)
     os.rename(partial, target)

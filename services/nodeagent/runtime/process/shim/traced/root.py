@@ -10,13 +10,14 @@ from collections.abc import Mapping
 
 from ..root import in_order
 from ..types import Spec
-from .layers import SharedFiles
+from .layers import SharedFiles, link
 from .thread import failure
 
-SHARED = (b"/dev", b"/proc", b"/sys")
-"""The host's directories that an image's container sees."""
+DEVICES = b"fd full mqueue null ptmx pts random stderr stdin stdout tty urandom zero"
+SHARED = (b"/proc", b"/sys", *(b"/dev/" + each for each in DEVICES.split()))
+"""The host's files that an image's container sees."""
 LINKS_MAX = 40
-PROCESS_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(fd/\d+))")
+PROCESS_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(fd/\d+|ns/\w+))")
 """A link whose target is a path of the host."""
 
 
@@ -34,16 +35,27 @@ class Root:
         self._read_only: dict[bytes, bool] = {}
         self._spare = scratch + b"/mount-points"
         self._add(b"", scratch + b"/root" if spec.get("layers") else b"")
-        for path in SHARED:
-            self._mount(path, path)
+        for name in ("/dev", "/proc", "/sys"):
+            self._make(name, is_directory=True)
+        for shared in SHARED:
+            self._add(shared, shared)
+        if spec.get("layers"):
+            os.makedirs(
+                shm := spec["shm"] or f"{os.path.dirname(spec['ports'])}/shm", exist_ok=True
+            )
+            self._mount("/dev/shm", shm)
         files = {path: f"{spec['scratch']}/{os.path.basename(path)}" for path in spec["files"]}
         for path, source in (files | (spec["etc"] or {})).items():
             if not os.path.exists(source):
                 with open(source, "w") as file:
                     file.write(spec["files"][path])
             self._mount(path, source)
-        for each in in_order(spec["mounts"]):
-            self._mount(each["target"], each["source"], read_only=each["read_only"])
+        for index, each in enumerate(in_order(spec["mounts"])):
+            source, kept = each["source"], f"{spec['scratch']}/mount-{index}"
+            if "/.." in source and os.path.isfile(source) and not os.path.exists(kept):
+                link(source, kept, {})  # a subPath of a ConfigMap, which its next update removes
+            source = kept if os.path.exists(kept) else source
+            self._mount(each["target"], source, read_only=each["read_only"])
         for path in spec.get("volumes") or ():  # declared by the image; their contents are kept
             directory = self._make(path, is_directory=True)
             self._read_only.setdefault(directory, False)
@@ -54,12 +66,11 @@ class Root:
         self._mounts[target], self._targets[source] = source, target
         self._read_only[target] = read_only
 
-    def _mount(self, target: str | bytes, source: str | bytes, *, read_only: bool = False) -> None:
-        source = os.fsencode(os.path.realpath(source))
+    def _mount(self, target: str, source: str, *, read_only: bool = False) -> None:
         path = self._make(target, is_directory=os.path.isdir(source))
-        self._add(path, source.rstrip(b"/"), read_only=read_only)
+        self._add(path, os.fsencode(os.path.realpath(source)).rstrip(b"/"), read_only=read_only)
 
-    def _make(self, name: str | bytes, *, is_directory: bool) -> bytes:
+    def _make(self, name: str, *, is_directory: bool) -> bytes:
         """Create a path with its parents, and return it resolved. The host's files stay as is."""
         path = self.resolve(os.fsencode(name), 0, must_exist=False)
         if os.path.exists(self.on_host(path)):
@@ -119,7 +130,7 @@ class Root:
                 if error.errno != errno.EINVAL and must_exist and any(names):
                     raise
                 continue
-            if not names and (link := PROCESS_LINK.fullmatch(resolved)) and link[1]:
+            if not names and (found := PROCESS_LINK.fullmatch(resolved)) and found[1]:
                 break  # only the kernel can open a pipe or a deleted file
             if (links := links + 1) > LINKS_MAX:
                 raise failure(errno.ELOOP)

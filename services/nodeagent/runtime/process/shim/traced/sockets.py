@@ -40,12 +40,16 @@ class Sockets:
         self._is_own = bool(spec["pod_ip"])
         self._ip = inet_aton(spec["pod_ip"] or "127.0.0.1")
         self._localhost = bytes([127, (self._ip[1] - LOCALHOST_OFFSET) % 256, *self._ip[2:]])
+        self._names: dict[int, bytes] = {}
+        """The address that the container gave to each Unix socket, by its inode."""
 
     def bind(self, thread: Thread) -> Action:
         """Return the call that binds an address of the pod."""
         family, port, address = _read(thread, 1)
         if family == AF_UNIX:
-            return self._unix(thread, 1, address, follow=False)
+            if action := self._unix(thread, 1, address, follow=False):
+                self._names[_inode(thread)] = address[:2] + address[2:].partition(b"\0")[0] + b"\0"
+            return action
         if not self._is_for_pod(family, port, address):
             return self._rewrite(1, address, address)
         ip = self._ip if address[HOSTS[family]] in ANY else self._localhost
@@ -77,12 +81,23 @@ class Sockets:
                 return self._rewrite(index, address, _with_ip(family, address, ip))
         return self._rewrite(index, address, address)
 
+    def getsockname(self, thread: Thread) -> Action:
+        """Report the path or port that was asked, which programs pass on to their clients."""
+        if not (name := self._names and self._names.get(_inode(thread))):
+            return self._show_port(thread, thread.arguments[1])
+        size = int.from_bytes(thread.read(thread.arguments[2], 4), sys.byteorder)
+        thread.write(thread.arguments[1], name[:size])
+        thread.write(thread.arguments[2], len(name).to_bytes(4, sys.byteorder))
+        return 0
+
     def receive(self, is_message: bool, thread: Thread) -> Action:
         """Report a datagram's source with the port that was asked: resolvers compare them."""
         place = thread.arguments[4]
         if is_message:  # the first field of struct msghdr
             place = int.from_bytes(thread.read(thread.arguments[1], WORD_BYTES), sys.byteorder)
+        return self._show_port(thread, place)
 
+    def _show_port(self, thread: Thread, place: int) -> Action:
         def restore_port(result: int) -> int:
             if result >= 0:
                 address = thread.read(place, INET6_ADDRESS_BYTES)
@@ -90,7 +105,7 @@ class Sockets:
                     thread.write(place, shown[:4])
             return result
 
-        return Rewrite({}, restore_port) if place else None
+        return Rewrite({}, restore_port) if place and self._offset else None
 
     def _rewrite(self, index: int, given: bytes, address: bytes) -> Action:
         address = _shifted(address, self._offset)
@@ -113,6 +128,10 @@ class Sockets:
         if len(short) > UNIX_PATH_BYTES_MAX:
             raise failure(errno.ENAMETOOLONG)
         return Rewrite({index: address[:2] + short, index + 1: len(short) + 3})
+
+
+def _inode(thread: Thread) -> int:
+    return os.stat(f"/proc/{thread.tid}/fd/{as_int(thread.arguments[0])}").st_ino
 
 
 def _read(thread: Thread, index: int) -> tuple[int, int, bytes]:

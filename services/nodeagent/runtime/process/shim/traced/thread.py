@@ -60,10 +60,12 @@ class Thread:
         self.uids: Ids = parent.uids if parent else (0, 0, 0)
         self.gids: Ids = parent.gids if parent else (0, 0, 0)
         self.groups: bytes = parent.groups if parent else b""
+        self.keeps_capabilities = False
+        """Whether it may still change its IDs after it has left root's, as `setpriv` does."""
         self.scratch = (0, 0)
         """The address and size of the thread's memory for changed arguments."""
         self.unused_scratch: list[tuple[int, int]] = []
-        """That of its process's exited threads; they share this list."""
+        """That of exited threads; all threads with the same memory share this list."""
         self.rewrite: Rewrite | None = None
         """The call that is running with changed registers."""
         self.is_entering = False

@@ -31,7 +31,7 @@ OPTIONS = 0x10009F
 """PTRACE_O_TRACESYSGOOD, TRACEFORK, TRACEVFORK, TRACECLONE, TRACEEXEC, TRACESECCOMP, EXITKILL."""
 FORK, VFORK, CLONE, EXEC, SECCOMP, STOP = 1, 2, 3, 4, 7, 128
 SYSCALL_STOP, ALL_THREADS = signal.SIGTRAP | 0x80, 0x40000000
-PR_SET_CHILD_SUBREAPER = 36
+PR_SET_CHILD_SUBREAPER, CLONE_VM, CLONE_THREAD = 36, 0x100, 0x10000
 SCRATCH_BYTES = 1 << 14
 """Enough for two paths. The stack will not do: that of a goroutine has no room."""
 MMAP_ARGUMENTS = {0: 0, 2: 3, 3: 0x22, 4: -1, 5: 0}
@@ -45,7 +45,7 @@ def is_allowed() -> bool:
         return False
     if (child := os.fork()) == 0:
         try:
-            _become_tracee({CPU.numbers["getuid"]: lambda _thread: 7})
+            _become_tracee({CPU.numbers["getuid"]: lambda _: 7})
             os._exit(os.getuid() != 7)
         finally:
             os._exit(1)
@@ -65,6 +65,7 @@ def enter(spec: Spec, container_pid: int) -> None:
         "execve": partial(programs.execve, root),
         "bind": sockets.bind,
         "connect": partial(sockets.connect, 1),
+        "getsockname": sockets.getsockname,
         "sendto": partial(sockets.connect, 4),
         "uname": partial(ids.uname, spec["hostname"].encode()),
         "kill": partial(ids.kill, container_pid),
@@ -115,7 +116,7 @@ def _trace(pid: int, tracer: "Tracer") -> NoReturn:
     except Exception as error:  # a bug; its traceback goes to the container's log
         sys.excepthook(type(error), error, error.__traceback__)
     finally:
-        os._exit(code if code >= 0 else 128 - code)
+        os._exit(code)
 
 
 class Tracer:
@@ -137,7 +138,8 @@ class Tracer:
             thread = self._threads.get(tid)
             if not os.WIFSTOPPED(status):
                 if tid == self._first:
-                    return os.waitstatus_to_exitcode(status)
+                    code = os.waitstatus_to_exitcode(status)
+                    return code if code >= 0 else 128 - code
                 self._forget(tid)
             elif thread is None:
                 self._unknown.add(tid)
@@ -161,20 +163,23 @@ class Tracer:
         elif number == SYSCALL_STOP:
             self._on_return(thread)
         elif event in (FORK, VFORK, CLONE):
-            self._on_child(thread, _message(thread), is_thread=event == CLONE)
+            self._on_child(thread, _message(thread), is_vfork=event == VFORK)
         elif event == EXEC:  # whichever thread called it, it now has the process's ID
-            former = _message(thread)
-            new = Thread(thread.tid, self._threads.get(former))
-            self._forget(former)
-            thread = self._threads[new.tid] = new
+            former = self._threads.get(_message(thread), thread)
+            self._forget(former.tid)
+            thread = self._threads[thread.tid] = Thread(thread.tid, former)
         is_signal = not event and number != SYSCALL_STOP
         ptrace(SYSCALL if thread.rewrite else CONT, thread.tid, 0, number * is_signal)
 
-    def _on_child(self, parent: Thread, tid: int, *, is_thread: bool) -> None:
+    def _on_child(self, parent: Thread, tid: int, *, is_vfork: bool) -> None:
         child = self._threads[tid] = Thread(tid, parent)
-        if is_thread and os.path.exists(f"/proc/{parent.pid}/task/{tid}"):
-            child.pid, child.unused_scratch = parent.pid, parent.unused_scratch
-        elif not is_thread:  # it has a copy of the memory, or the parent waits
+        flags = CLONE_VM * is_vfork
+        with suppress(ProcessLookupError):
+            flags = parent.arguments[0] if parent.load_call() == CPU.numbers["clone"] else flags
+        child.pid = parent.pid if flags & CLONE_THREAD else tid
+        if flags & CLONE_VM:
+            child.unused_scratch = parent.unused_scratch
+        else:  # it has a copy of the memory
             child.scratch = parent.scratch
         if tid in self._unknown:
             self._unknown.remove(tid)
