@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from ..system import libc
 from .kernel import CPU, MACHINE
 
-GETREGSET, SETREGSET = 0x4204, 0x4205
+POKEDATA, GETREGSET, SETREGSET = 5, 0x4204, 0x4205
 GENERAL_REGISTERS, ARM_SYSTEM_CALL = 1, 0x404
 PAGE_BYTES = PATH_BYTES_MAX = 4096
 WORD_BYTES = 8
@@ -134,20 +134,25 @@ class Thread:
 
     def read(self, address: int, size: int) -> bytes:
         """Read its memory. Raises OSError."""
-        return self._access(lambda memory: os.pread(memory, size, address))
-
-    def write(self, address: int, data: bytes) -> None:
-        """Write to its memory. Raises OSError."""
-        self._access(lambda memory: b"" * os.pwrite(memory, data, address))
-
-    def _access(self, work: Callable[[int], bytes]) -> bytes:
-        memory = os.open(f"/proc/{self.tid}/mem", os.O_RDWR)  # gVisor lacks process_vm_readv
+        memory = os.open(f"/proc/{self.tid}/mem", os.O_RDONLY)  # gVisor lacks process_vm_readv
         try:
-            return work(memory)
+            return os.pread(memory, size, address)
         except OSError as error:
             raise failure(errno.EFAULT) from error
         finally:
             os.close(memory)
+
+    def write(self, address: int, data: bytes) -> None:
+        """Write to its memory. Raises OSError."""
+        try:
+            with open(f"/proc/{self.tid}/mem", "r+b", buffering=0) as memory:
+                os.pwrite(memory.fileno(), data, address)
+        except OSError:  # in gVisor that file is read-only
+            start, end = address - address % WORD_BYTES, address + len(data)
+            words = bytearray(self.read(start, end + -end % WORD_BYTES - start))
+            words[address - start : end - start] = data
+            for index, word in enumerate(memoryview(words).cast("Q")):
+                ptrace(POKEDATA, self.tid, start + index * WORD_BYTES, word)
 
     def read_path(self, address: int) -> bytes:
         """Read a path, but no page beyond its end. Raises OSError."""
