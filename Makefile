@@ -99,6 +99,7 @@ lint: setup  ## check formatting, lint, types, imports and generated code
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/ruff check --quiet .
 	$(BIN)/mypy --num-workers $(MYPY_WORKERS)
+	$(BIN)/mypy --num-workers $(MYPY_WORKERS) --config-file tools/mypy-darwin.toml
 	$(BIN)/lint-imports
 	bash tools/genproto.sh --check
 
@@ -120,6 +121,10 @@ test: try-clients  ## run the quick tests, which touch every feature (LANES=5 wo
 .PHONY: test-long
 test-long: try-clients  ## run all other tests; many need root, Docker or etcd (LANES=5 workers)
 	$(PYTEST_LANES) -m 'long and not hosts' $(if $(RERUN),--rerun-alone)
+
+.PHONY: test-macos
+test-macos: try-clients  ## run the tests of what works on macOS; on Linux, under an imitation (LANES=5 workers)
+	CI= $(BIN)/python -m tests.support.without_linux pytest -q -m '' --numprocesses $(LANES) --dist loadfile @tests/macos.txt
 
 .PHONY: coverage
 coverage: try-clients  ## measure the branch coverage of each package, in child processes too (TESTS=tests/unit)

@@ -41,6 +41,16 @@ jobs:
           path: dist/durations.json
           if-no-files-found: ignore
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: make clients test-macos PYTHON=python3 LANES=3
+
   hosts:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04

@@ -145,10 +145,6 @@ def exit_code(report: "Report", *, must_complete: bool) -> int:
 
 
 def _report(arguments: argparse.Namespace) -> "Report":
-    if sys.platform != "linux":
-        raise ClusterError(
-            f"explore needs Linux, and this is {sys.platform}; run it in a container"
-        )
     import asyncio
 
     import uvloop

@@ -4,7 +4,6 @@ import argparse
 import sys
 
 from pybernetes.cluster import data_dirs
-from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.table import table
 
 from .arguments import Commands, data_dir, existing
@@ -52,8 +51,6 @@ def _remove(arguments: argparse.Namespace) -> int:
 
 
 def _prune(arguments: argparse.Namespace) -> int:
-    if sys.platform != "linux":
-        raise ClusterError("here only a cluster in Docker has images; select one with --name")
     from pybernetes.operations.images import prune_images
 
     is_selected = arguments.name or arguments.data_dir or arguments.all

@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pybernetes
-from pybernetes.cluster import data_dirs, forks, hints
+from pybernetes.cluster import data_dirs, forks, hints, platforms
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.linux.descriptors import USUAL_LIMIT, raise_descriptor_limit
 
 from .arguments import Commands, NotRunningError, data_dir, follow_kubeconfig, own_clusters
 from .parser import Parser
@@ -37,6 +38,11 @@ EXAMPLES = (
 )
 READ_ONLY = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", "images")
 """The commands that may take their cluster from the kubeconfig. All others never guess."""
+LINUX_ONLY = (
+    *("load", "images", "save", "monitoring", "chaos", "token", "join", "leave", "remove"),
+    *("backup", "restore", "recover", "install", "uninstall"),
+)
+"""Elsewhere, these commands work only on a cluster in Docker."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -106,12 +112,9 @@ def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
         from . import in_docker
 
         return in_docker.run(words, arguments)
-    is_start = words[0] in ("up", "restore", "join") or (words[0] == "kind" and "create" in words)
-    if is_start and sys.platform != "linux":
-        raise ClusterError(
-            f"a cluster needs Linux, and this is {sys.platform}; run one in Docker with"
-            " `pybernetes up --in-docker`"
-        )
+    if words[0] in LINUX_ONLY or (words[0] == "kind" and "create" in words):
+        platforms.require_linux(f"`pybernetes {words[0]}`")
+    raise_descriptor_limit(USUAL_LIMIT)
     return int(arguments.command(arguments))
 
 

@@ -6,7 +6,7 @@ import sys
 import time
 from typing import Any
 
-from pybernetes.cluster import data_dirs, hints, networks, run_dir
+from pybernetes.cluster import data_dirs, hints, networks, platforms, run_dir
 from pybernetes.cluster.spec import (
     AUTOSCALING,
     BACKUP_SCHEDULE,
@@ -254,6 +254,7 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
         if name is not None:
             raise ClusterError("--machine-name needs --multi-machine")
         return {}
+    platforms.require_linux("--multi-machine")
     fields = {"machine": current or name or local.default_name(), "images": "always"}
     if arguments.api_address is None and (saved is None or saved.api_address == LOOPBACK):
         fields["api_address"] = networks.default_address()
@@ -285,6 +286,7 @@ def _up(arguments: argparse.Namespace) -> int:
         elif arguments.multi_machine or arguments.etcd_servers or etcd_files:
             raise ClusterError("--from cannot be combined with --multi-machine or --etcd-servers")
         else:
+            platforms.require_linux("--from")
             from .copies import start_copy
 
             spec = start_copy(directory, name, overrides, arguments)

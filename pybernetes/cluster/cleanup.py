@@ -25,7 +25,7 @@ def clean(
     proxy = Process("proxy", "pybernetes-proxy", (*proxy_flags(spec), REMOVE), "")
     flag = REMOVE if remove_pods or (spec.run / run_dir.DISCARD_PODS).exists() else STOP
     agents = _agents(spec, range(1, NODES_MAX + 1), flag)
-    _undo(spec, [*agents, proxy], close_inherited)
+    _undo(spec, agents if spec.is_loopback_only else [*agents, proxy], close_inherited)
     if spec.privileged:  # last: both the agents and the proxy had rules in it
         from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 

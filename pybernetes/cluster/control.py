@@ -1,31 +1,58 @@
 """The status that a supervisor reports on its control socket to `up` and `status`."""
 
+import errno
+import os
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any
 
 import orjson
+
+from pybernetes.linux.files import socket_address
 
 from . import forks, run_dir
 from .spec import ClusterError, ClusterSpec
 
 Status = dict[str, Any]
+SOCKET = "control.sock"
+BUFFER_BYTES = 208 << 10
+"""Linux's default. The 8 KiB of macOS do not hold the status of a cluster with many nodes."""
 EXIT_S = 0.5
 """How long after closing its sockets a killed supervisor may take to exit."""
 
 
 def listen(spec: ClusterSpec) -> socket.socket:
-    """Return the supervisor's listening control socket. Raises ClusterError."""
+    """Return the supervisor's listening control socket. Raises ClusterError, OSError."""
     control = socket.socket(socket.AF_UNIX)
     try:
-        control.bind(spec.control_address)
+        if spec.is_loopback_only:
+            _remove_stale(spec)
+        with _address(spec) as address:
+            control.bind(address)
+        control.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, BUFFER_BYTES)  # inherited there
         control.listen(64)
     except OSError as error:
         control.close()
+        if error.errno != errno.EADDRINUSE:
+            raise
         raise ClusterError(f"{spec.data_dir}: this cluster is already running") from error
     return control
+
+
+def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
+    """Hosts with only 127.0.0.1 have no abstract sockets either."""
+    if spec.is_loopback_only:
+        return socket_address(spec.run / SOCKET)
+    return nullcontext(spec.control_address)
+
+
+def _remove_stale(spec: ClusterSpec) -> None:
+    """Prepare for `listen`, unless a supervisor listens."""
+    with socket.socket(socket.AF_UNIX) as probe, _address(spec) as address:
+        if probe.connect_ex(address) == errno.ECONNREFUSED and not run_dir.locked_by(spec.run):
+            os.unlink(address)
 
 
 def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
@@ -35,7 +62,8 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
     with socket.socket(socket.AF_UNIX) as control:
         control.settimeout(timeout_s)
         try:
-            control.connect(spec.control_address)
+            with _address(spec) as address:
+                control.connect(address)
         # the supervisor has just exited, or runs in another network namespace
         except OSError as error:
             raise ClusterError(

@@ -132,7 +132,8 @@ def find() -> Iterator[Found]:
             yield _inspect(name, directory)
     for directory in sorted(run_dir.supervised() - seen):
         with suppress(FileNotFoundError, PermissionError):  # just deleted, or another user's
-            yield _inspect("", directory)
+            if exists(directory):  # not that of a supervisor in a container
+                yield _inspect("", directory)
 
 
 def cidrs_taken() -> list[str]:

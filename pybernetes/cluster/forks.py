@@ -1,14 +1,23 @@
-"""Forked processes that run one function and exit."""
+"""Forked processes that run one function and exit.
+
+On macOS, system libraries may crash in a fork, as when it resolves a name. Source: the
+documentation of `os.fork`. So there a service continues in a new interpreter: see `run_as`.
+"""
 
 import os
 import signal
 import sys
 from collections.abc import Callable
+from typing import Any, NoReturn
 
+from pybernetes import own_process
 from pybernetes.component import crashes
+from pybernetes.linux import IS_LINUX
 
 TOO_MANY = "cannot fork: too many processes; see `ulimit -u`"
 """The message for a BlockingIOError from `fork`."""
+VARIABLE = "PYBERNETES_FORK"
+"""The pickled function for the new interpreter."""
 
 
 def fork(main: Callable[[], int]) -> int:
@@ -20,6 +29,10 @@ def fork(main: Callable[[], int]) -> int:
     pid = os.fork()
     if pid != 0:
         return pid
+    _run_and_exit(main)
+
+
+def _run_and_exit(main: Callable[[], int]) -> NoReturn:
     code = 1
     try:
         code = main()
@@ -46,3 +59,48 @@ def describe_exit(code: int) -> str:
         return f"exited with {code}"
     names = {each.value: each.name for each in signal.Signals}  # most real-time signals have none
     return f"killed by {names.get(-code, f'signal {-code}')}"
+
+
+class Descriptor(int):
+    """A file descriptor that the function of `run_as` needs."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        os.set_inheritable(self, True)
+        return _inherited, (int(self),)
+
+
+def _inherited(descriptor: int) -> Descriptor:
+    os.set_inheritable(descriptor, False)
+    return Descriptor(descriptor)
+
+
+def run_as(title: str, main: Callable[[], int]) -> int:
+    """In a fork, call `main`; on macOS, in a new interpreter whose command line ends with `title`.
+
+    It must be possible to pickle `main`, except for its sockets.
+    """
+    if IS_LINUX:
+        return main()
+    import copyreg
+    import pickle
+    import socket
+
+    copyreg.pickle(
+        socket.socket, lambda x: (socket.socket, (x.family, x.type, 0, Descriptor(x.fileno())))
+    )
+    state = pickle.dumps((crashes.links, main)).hex()
+    os.execve(
+        sys.executable, (*own_process.command(__name__), title), os.environ | {VARIABLE: state}
+    )
+
+
+def _resume() -> int:
+    import pickle
+
+    links, main = pickle.loads(bytes.fromhex(os.environ.pop(VARIABLE)))
+    crashes.links += links
+    return int(main())
+
+
+if __name__ == "__main__":
+    _run_and_exit(_resume)

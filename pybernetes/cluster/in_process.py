@@ -29,12 +29,13 @@ from pybernetes.component import config as configuration
 from pybernetes.component import logs
 from pybernetes.component.clock import SystemClock, cluster_clock, use_cluster_clock
 from pybernetes.component.run import Service, serve
+from pybernetes.linux.descriptors import USUAL_LIMIT, raise_descriptor_limit
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 from pybernetes.transport.log import write_to
 
-from . import data_dirs, networks, ports, preflight
+from . import data_dirs, networks, platforms, ports, preflight
 from .children import STOP_ORDER
 from .kubeconfig import render
 from .listeners import Listeners
@@ -75,6 +76,7 @@ async def running(
     data before the start. Each node agent also gets `node_flags`. Raises ClusterError if a service
     crashes, also during the block.
     """
+    raise_descriptor_limit(USUAL_LIMIT)
     with ExitStack() as resources:
         spec = _allocate_addresses(preflight.with_node_groups(template), resources)
         for directory in (spec.logs, keys):
@@ -132,7 +134,7 @@ class _Crashes:
 
 
 def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
-    rootless = replace(template, privileged=False, apiserver_workers=1)
+    rootless = platforms.adapted(replace(template, privileged=False, apiserver_workers=1))
     spec, reserved = networks.choose(rootless, (), (), data_dirs.networks_last_used())
     for each in reserved:
         resources.enter_context(each)

@@ -3,12 +3,12 @@
 import socket
 
 from pybernetes.component.rpc.transports import Pair, chosen_pair
+from pybernetes.linux.sockets import allow_any_address
 
 from .plan import Process
 from .spec import LOOPBACK, ClusterError
 
 BACKLOG = 1_024
-IP_FREEBIND = 15
 
 ON_BRIDGE = "--extra-listen"
 """This flag's address does not exist until the first node has started."""
@@ -59,7 +59,8 @@ def _listen(name: str, address: str, *, freebind: bool) -> socket.socket:
     host, _, port = address.rpartition(":")
     listener = socket.socket()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    listener.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, freebind)
+    if freebind:
+        allow_any_address(listener)
     try:
         listener.bind((host, int(port)))
         listener.listen(BACKLOG)

@@ -51,7 +51,7 @@ def choose(
     clusters, which may be down. CIDRs in `last_used` come last, the least recently used first.
     Raises ClusterError if another cluster has a given CIDR, or none is left.
     """
-    reservations = [reserve(name, getattr(spec, name)) for name in FLAGS if name in explicit_fields]
+    reservations = reserve_all(spec, [name for name in FLAGS if name in explicit_fields])
     in_use, routed = _host_networks() if spec.privileged else ([], [])
     in_use += map(
         ipaddress.IPv4Network,
@@ -75,9 +75,8 @@ def choose(
                 continue
             cidrs: dict[str, Any] = candidate
             with suppress(ClusterError):  # reserved by another cluster
-                return replace(spec, **cidrs), reservations + [
-                    reserve(*each) for each in cidrs.items()
-                ]
+                chosen = replace(spec, **cidrs)
+                return chosen, reservations + reserve_all(chosen, cidrs)
     raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
 
 
@@ -144,6 +143,11 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
         for link, network in used_networks:
             if link != bridge and network.subnet_of(cidr) and not cidr.is_loopback:
                 yield flag, network, socket.if_indextoname(link) if link else "none"
+
+
+def reserve_all(spec: ClusterSpec, names: Collection[str] = FLAGS) -> list[socket.socket]:
+    """Reserve the CIDRs of these fields, if they carry traffic. Raises ClusterError."""
+    return [] if spec.is_loopback_only else [reserve(name, getattr(spec, name)) for name in names]
 
 
 def reserve(name: str, cidr: str) -> socket.socket:

@@ -14,10 +14,7 @@ NODE_MONITOR_GRACE_S = 8
 """A node without a heartbeat for this long is NotReady; its agent sends one every HEARTBEAT_S."""
 HEARTBEAT_S = 2
 STORE_CA_DIRECTORY = "etcd"
-"""The store has its own CA.
-
-Any certificate from it grants full write access, so node agents have none.
-"""
+"""The store has its own CA. Its certificates grant full write access, so node agents have none."""
 
 CA_NAMES = {"": "pybernetes", STORE_CA_DIRECTORY: "etcd-ca"}
 """The CAs' common names, by subdirectory of pki/."""
@@ -106,7 +103,8 @@ def listeners(spec: ClusterSpec) -> list[str]:
     nodes = [f"node-{i}" for i in _count(spec.node_slots)]
     optional = [SIMULATED] * spec.has_simulated + [AUTOSCALER] * spec.has_autoscaler
     control_plane = ["apiserver-grpc", "scheduler", "controller", *[MACHINE] * bool(spec.machine)]
-    return [*stores, *([] if spec.worker else control_plane), "proxy", *nodes, *optional]
+    services = [*([] if spec.worker else control_plane), *["proxy"] * (not spec.is_loopback_only)]
+    return [*stores, *services, *nodes, *optional]
 
 
 def host_of(spec: ClusterSpec, listener: str) -> str:
@@ -185,8 +183,9 @@ def processes(spec: ClusterSpec) -> list[Process]:
     control_plane = [] if spec.worker or spec.fenced_by else _control_plane(spec)
     flags = ("--fenced=true",) if spec.fenced_by else ()
     agent = [Process(MACHINE, "pybernetes-machine", flags, "")] if spec.machine else []
+    proxy = [] if spec.is_loopback_only else [_proxy(spec)]
     nodes = [node_process(spec, number) for number in spec.node_numbers]
-    return [*control_plane, *agent, _proxy(spec), *nodes, *_simulated(spec), *_autoscaler(spec)]
+    return [*control_plane, *agent, *proxy, *nodes, *_simulated(spec), *_autoscaler(spec)]
 
 
 def _autoscaler(spec: ClusterSpec) -> Iterator[Process]:
@@ -352,7 +351,7 @@ def scrape_targets(spec: ClusterSpec) -> list[Target]:
     api = f"{spec.api_address}:{spec.api_port}"
     return [
         Target("apiserver", spec.machine or "apiserver", "https", api),
-        *(target(job, process) for job, process in COMPONENTS.items()),
+        *(target(job, process) for job, process in COMPONENTS.items() if process in spec.ports),
         target("kube-state-metrics", "controller", "/metrics/state"),
         *(Target("etcd", spec.machine or name, "http", address) for name, address in stores),
     ]
@@ -406,7 +405,7 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
 
 
 def _apiserver(spec: ClusterSpec) -> Process:
-    components = ",".join(f"{name}={_address(spec, each)}" for name, each in COMPONENTS.items())
+    components = [f"{k}={_address(spec, v)}" for k, v in COMPONENTS.items() if v in spec.ports]
     endpoint, workers = spec.api_endpoint, spec.apiserver_workers
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
@@ -420,7 +419,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--advertise-port={spec.api_port}",
         *(("--endpoint-reconciler-type=lease",) if spec.machine else ()),
         *_if_local(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
-        f"--component-endpoints={components}",
+        f"--component-endpoints={','.join(components)}",
         _metrics_targets(spec),
         f"--service-account-key={spec.pki / SIGNING_KEY}",
         # kind does not serve resource metrics, and its config may replace the default issuer

@@ -10,9 +10,12 @@ import os
 import random
 import socket
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from functools import cache
 from itertools import count, islice
 from pathlib import Path
+
+from pybernetes.linux.sockets import allow_any_address, reserve_port
 
 from .plan import MACHINE, METRICS_SUFFIX, listeners
 from .spec import ClusterSpec
@@ -25,8 +28,6 @@ WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
 """The ports that a multi-machine cluster uses if they are free."""
 
 EPHEMERAL_RANGE_FILE = Path("/proc/sys/net/ipv4/ip_local_port_range")
-IP_FREEBIND = 15
-"""Linux's socket option for addresses that the machine does not have; Python has no name for it."""
 PORT_RANGE = range(10_000, 30_000)
 """Above the well-known ports, and below the NodePort range."""
 XDIST_SHARES = 8
@@ -57,7 +58,7 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
         new_ports[name] = port
     for number in range(1, spec.node_slots + 1):
         name = f"node-{number}"
-        if name in listening:
+        if name in listening or spec.is_loopback_only:
             continue
         if is_free(KUBELET_PORT, spec.node_ip(number)):
             new_ports[name] = KUBELET_PORT
@@ -94,11 +95,9 @@ def claim(port: int, host: str) -> socket.socket | None:
 
     This keeps clusters that start at the same time from choosing the same port.
     """
-    reservation = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
-        reservation.bind(f"\0pybernetes-port-{port}")
+        reservation = reserve_port(port)
     except OSError:
-        reservation.close()
         return None
     if is_free(port, host):
         return reservation
@@ -110,7 +109,7 @@ def is_free(port: int, host: str = "127.0.0.1", *, is_udp: bool = False) -> bool
     """Return whether a port is free on an address, which need not exist yet."""
     with socket.socket(type=socket.SOCK_DGRAM if is_udp else socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not is_udp)
-        probe.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        allow_any_address(probe)
         try:
             probe.bind((host, port))
         except OSError:
@@ -124,7 +123,9 @@ def _candidate_ports() -> Iterator[int]:
 
     Processes with the same order would, after one collision, keep choosing the same ports.
     """
-    ephemeral_start = int(EPHEMERAL_RANGE_FILE.read_text().split()[0])
+    ephemeral_start = 49_152  # IANA's, which macOS uses
+    with suppress(FileNotFoundError):
+        ephemeral_start = int(EPHEMERAL_RANGE_FILE.read_text().split()[0])
     # If nearly all ports are ephemeral, any port is as good as another.
     usable = range(PORT_RANGE.start, min(PORT_RANGE.stop, ephemeral_start)) or PORT_RANGE
     # A port is unprotected until its service listens, so pytest-xdist workers get disjoint shares.

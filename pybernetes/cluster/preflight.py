@@ -13,6 +13,7 @@ from pathlib import Path
 
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.linux.gvisor import is_gvisor
+from pybernetes.linux.machine import has_capabilities
 from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
@@ -27,13 +28,7 @@ IFF_UP = 1
 
 def is_privileged() -> bool:
     """Return whether this process has CAP_NET_ADMIN and CAP_SYS_ADMIN, and can use them."""
-    if is_gvisor():
-        return False
-    for line in Path("/proc/self/status").read_text().splitlines():
-        if line.startswith("CapEff:"):
-            effective = int(line.split()[1], 16)
-            return all(effective >> bit & 1 for bit in (CAP_NET_ADMIN, CAP_SYS_ADMIN))
-    return False
+    return not is_gvisor() and has_capabilities(1 << CAP_NET_ADMIN | 1 << CAP_SYS_ADMIN)
 
 
 def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
@@ -116,8 +111,6 @@ def _loopback() -> list[str]:
 
 
 def _programs() -> list[str]:
-    if sys.platform != "linux":
-        return [f"pybernetes runs on Linux, this is {sys.platform}"]
     program = Path(sys.executable).with_name("pybernetes-store")
     if not program.exists() and not shutil.which("pybernetes-store"):
         return [f"{program} is missing: install pybernetes into this environment (make setup)"]

@@ -13,12 +13,15 @@ import msgspec
 
 from pybernetes import transport
 from pybernetes.component.rpc.transports import Pair, chosen_pair
+from pybernetes.linux import IS_LINUX
 
 from . import programs
 
 
 def load(names: Iterable[str]) -> None:
     """Import the modules that these programs need, so that forks share them."""
+    if not IS_LINUX:  # see `forks.run_as`
+        return
     if chosen_pair() is Pair.H2:
         transport.load()
     for program in names:

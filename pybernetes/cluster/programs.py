@@ -6,14 +6,15 @@ import io
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from pybernetes.linux.process_title import set_process_title
 
-from .forks import describe_exit
+from . import forks
 from .log_file import LogFile, last_line
 
 MODULES = {
@@ -34,12 +35,30 @@ def load(program: str) -> ModuleType:
     return importlib.import_module(ON_DEMAND.get(program) or MODULES[program])
 
 
-def run(name: str, program: str, flags: Sequence[str], directory: Path, log: Path) -> int:
-    """Run a program in a fresh fork, resetting the process as exec would; return its exit code."""
+def run(
+    name: str,
+    program: str,
+    flags: Sequence[str],
+    directory: Path,
+    log: Path,
+    prepare: Callable[[], None] | None = None,
+) -> int:
+    """Run a program in a fresh fork, resetting the process as exec would; return its exit code.
+
+    `prepare` is called first, in the interpreter that runs the program.
+    """
     detach(directory, log)
-    sys.argv = [program, *flags]
-    set_process_title(name, " ".join(sys.argv))
-    code: int = load(program).main()
+    argv = [program, *flags]
+    return forks.run_as(" ".join(argv), partial(_main, name, argv, log, prepare))
+
+
+def _main(name: str, argv: list[str], log: Path, prepare: Callable[[], None] | None) -> int:
+    write_to(log)
+    if prepare is not None:
+        prepare()
+    sys.argv = argv
+    set_process_title(name, " ".join(argv))
+    code: int = load(argv[0]).main()
     return code
 
 
@@ -67,6 +86,6 @@ def write_to(log: Path) -> None:
 
 def exit_reason(log: Path, code: int) -> str:
     """Return why a process exited: its exit code or signal, and its last log line."""
-    reason = describe_exit(code)
+    reason = forks.describe_exit(code)
     line = last_line(log) if code > 0 else ""
     return f"{reason}: {line}" if line else reason

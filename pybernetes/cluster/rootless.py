@@ -61,7 +61,7 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
         return pid
     settings = {"pods": networks.private_pod_cidr(spec), "has_agents": spec.is_rootless_full}
     replace_file(spec.run / SETTINGS, json.dumps(settings).encode(), fsync=False)
-    read_end, write_end = os.pipe2(os.O_CLOEXEC)
+    read_end, write_end = os.pipe()
     with open(read_end, "rb") as pipe:
         try:
             gc.freeze()

@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
-from pybernetes.linux.pids import exit_descriptor, read_proc_file, start_time
+from pybernetes.linux.pids import command_lines, exit_descriptor, start_time
 
 from .spec import ClusterError
 
@@ -160,13 +160,8 @@ def discard_pods(run: Path) -> None:
 
 def supervised() -> set[Path]:
     """Return the data directories of all supervisors on this machine."""
-    commands = (read_proc_file(int(each.name), "cmdline") or "" for each in _processes())
-    command_parts = (command.replace("\0", " ").partition(SUPERVISE) for command in commands)
+    command_parts = (command.partition(SUPERVISE) for command in command_lines())
     return {Path(directory.strip()) for _, title, directory in command_parts if title}
-
-
-def _processes() -> Iterable[Path]:
-    return Path("/proc").glob("[0-9]*")
 
 
 def wait_gone(pid: int, timeout_s: float) -> bool:

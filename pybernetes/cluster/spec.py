@@ -105,6 +105,11 @@ class ClusterSpec:
     """The API server's processes on this machine; 0: chosen by the cluster's size and the CPUs."""
     privileged: bool = True
     """Whether the cluster was created by root. A rootless cluster's CIDRs are in 127/8."""
+    is_loopback_only: bool = False
+    """Whether the host has no local address but 127.0.0.1, as macOS has.
+
+    All nodes then have that address, and there is no proxy: pod and Service IPs carry no traffic.
+    """
     pod_cidr: str = "10.244.0.0/16"
     has_own_pod_cidr: bool = False
     """Whether the user chose `pod_cidr`, so that even isolated rootless pods stay in it."""
@@ -313,6 +318,8 @@ class ClusterSpec:
 
     def node_ip(self, number: int) -> str:
         """Return the InternalIP of node `number`: the gateway of its pods."""
+        if self.is_loopback_only:
+            return LOOPBACK
         return str(ipaddress.ip_network(self.node_cidr(number))[1])
 
     @property

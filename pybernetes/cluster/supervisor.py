@@ -22,11 +22,13 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Protocol
 
 from pybernetes.component import crashes
 from pybernetes.component.supervision import CHECK_INTERVAL_S
 from pybernetes.linux import unused_memory
+from pybernetes.linux.descriptors import nonblocking_pipe
 from pybernetes.linux.pids import exit_descriptor, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
@@ -174,7 +176,7 @@ class Supervisor:
                 os.kill(child.pid, signal.SIGKILL)
 
     def _handle_signals(self) -> None:
-        wake, notify = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        wake, notify = nonblocking_pipe()
         signal.set_wakeup_fd(notify)
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, self._request_stop)
@@ -230,14 +232,13 @@ class Supervisor:
             child.start(0, time.monotonic())
             self._schedule_restart(child, str(error))
             return
-        read_end, write_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        read_end, write_end = nonblocking_pipe()
         gc.freeze()  # pages stay shared if the GC does not visit them,
         _clear_type_cache()  # and if this cache's thousands of names are not freed later
-        own_pid = os.getpid()
         handoff = Activation(
             sockets | connections,
-            lambda state: _report_state(write_end, state),
-            lambda: os.getppid() != own_pid,
+            partial(_report_state, forks.Descriptor(write_end)),
+            partial(_has_lost_parent, os.getpid()),
         )
         try:
             pid = forks.fork(lambda: self._run_child(child, handoff))
@@ -289,11 +290,11 @@ class Supervisor:
         except OSError as error:
             print(f"{plan.name}: cannot write its pid file: {error.strerror}")
         self._close_inherited(plan.name)
-        activation.activate(handoff)
         log = spec.logs / f"{plan.name}.log"
         flags = store_data.flags(spec, plan)
         rootless.enter(spec, plan)
-        return programs.run(plan.name, plan.program, flags, spec.data_dir, log)
+        activate = partial(activation.activate, handoff)
+        return programs.run(plan.name, plan.program, flags, spec.data_dir, log, activate)
 
     def _close_inherited(self, name: str) -> None:
         """In a fork, close the descriptors of the supervisor and of the other services."""
@@ -446,6 +447,10 @@ class Supervisor:
 def _report_state(pipe: int, state: str) -> None:
     with suppress(BrokenPipeError, BlockingIOError):  # the supervisor is dead, or frozen for hours
         os.write(pipe, state.encode() + b"\n")
+
+
+def _has_lost_parent(parent: int) -> bool:
+    return os.getppid() != parent
 
 
 def _clear_type_cache() -> None:

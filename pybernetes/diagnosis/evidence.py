@@ -122,7 +122,8 @@ async def read_reports(
     snapshot.sync_errors, snapshot.routes = (), {}
     async with TaskGroup() as tasks:
         tasks.create_task(read("controller", controller))
-        tasks.create_task(read("proxy", proxy))
+        if "proxy" in addresses or not addresses:  # a cluster on macOS has none
+            tasks.create_task(read("proxy", proxy))
     return sorted(gaps)
 
 

@@ -1,1 +1,8 @@
-"""Linux system calls: processes, files, memory and netlink."""
+"""System calls: processes, files, memory and netlink.
+
+What a cluster with fake pods needs also works on macOS. The differences are in this package.
+"""
+
+import sys
+
+IS_LINUX = sys.platform == "linux"

@@ -3,11 +3,13 @@
 from functools import cache
 from pathlib import Path
 
+from .machine import cpu_stat
+
 
 @cache
 def boot_id() -> str:
-    """Return the kernel's boot ID, or the time of the boot if it has none, as in gVisor."""
+    """Return the kernel's boot ID, or the time of the boot if it has none (gVisor, macOS)."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     except (FileNotFoundError, PermissionError):
-        return Path("/proc/stat").read_text().partition("\nbtime ")[2].split()[0]
+        return cpu_stat().partition("\nbtime ")[2].split()[0]

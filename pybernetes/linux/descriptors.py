@@ -1,12 +1,31 @@
-"""The limit on a process's open file descriptors."""
+"""Pipes, and the limit on a process's open file descriptors."""
 
+import os
 import resource
 import sys
+
+USUAL_LIMIT = 1_024
+"""The default on Linux. That of macOS, 256, is too low for a few clusters in one process."""
+OPEN_MAX = 10_240
+"""The limit that every macOS allows, although it reports no hard one. Source: its setrlimit(2)."""
 
 
 def raise_descriptor_limit(desired: int = sys.maxsize) -> int:
     """Raise the soft RLIMIT_NOFILE to `desired`, at most to the hard limit; return the result."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     limit = max(soft, desired if hard == resource.RLIM_INFINITY else min(hard, desired))
-    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+    except ValueError:
+        if desired <= OPEN_MAX:
+            raise
+        return raise_descriptor_limit(OPEN_MAX)
     return limit
+
+
+def nonblocking_pipe() -> tuple[int, int]:
+    """Return the ends of a pipe; macOS has no `pipe2`."""
+    ends = os.pipe()
+    for each in ends:
+        os.set_blocking(each, False)
+    return ends

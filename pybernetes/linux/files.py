@@ -1,9 +1,53 @@
-"""Replacing a file atomically, polling a kernel file, and naming a Unix socket with a long path."""
+"""Durable writes, kernel files, and names for descriptors and for sockets with long paths."""
 
+import errno
+import fcntl
 import os
+import stat
+import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+
+if sys.platform == "linux":
+    O_PATH = os.O_PATH
+else:
+    O_PATH = os.O_RDONLY | os.O_NONBLOCK  # opens the file, but does not wait for a FIFO's writer
+PATH_BYTES_MAX = 1_024
+ZEROS_BYTES = 1 << 20
+
+
+def sync(descriptor: int, *, data_only: bool = False) -> None:
+    """Make a file durable; with `data_only`, perhaps not its timestamps. Raises OSError.
+
+    On macOS, fsync leaves the data in the drive's cache. Source: Apple's fsync(2).
+    """
+    if sys.platform == "linux":
+        (os.fdatasync if data_only else os.fsync)(descriptor)
+    else:
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):
+                raise
+            os.fsync(descriptor)  # all that this file system offers, as on a network share
+
+
+def allocate(descriptor: int, offset: int, size: int) -> None:
+    """Extend a file that has at least `offset` bytes to `offset + size` on disk. Raises OSError."""
+    if sys.platform == "linux":
+        os.posix_fallocate(descriptor, offset, size)
+    else:
+        while (end := os.fstat(descriptor).st_size) < offset + size:
+            os.pwrite(descriptor, bytes(min(offset + size - end, ZEROS_BYTES)), end)
+
+
+def path_of(descriptor: int) -> str:
+    """Return a path of an open file; on Linux, one that no rename can change. Raises OSError."""
+    if sys.platform == "linux":
+        return f"/proc/self/fd/{descriptor}"
+    path = fcntl.fcntl(descriptor, fcntl.F_GETPATH, bytes(PATH_BYTES_MAX))
+    return os.fsdecode(path.partition(b"\0")[0])
 
 
 def replace_file(path: Path, content: bytes, mode: int = 0o600, *, fsync: bool = True) -> None:
@@ -17,7 +61,7 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600, *, fsync: bool =
             file.write(content)
             if fsync:
                 file.flush()
-                os.fsync(file.fileno())
+                sync(file.fileno())
         partial.rename(path)
     finally:
         partial.unlink(missing_ok=True)
@@ -33,16 +77,46 @@ def sync_directory(path: Path) -> None:
     """Make the creation, renaming and deletion of a directory's entries durable."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(descriptor)
+        sync(descriptor)
     finally:
         os.close(descriptor)
 
 
 @contextmanager
+def short_path(directory: Path) -> Iterator[str]:
+    """Yield a short name for a directory. Raises OSError.
+
+    The path of a socket has at most 107 bytes on Linux, and 103 on macOS.
+    """
+    if sys.platform == "linux":
+        descriptor = os.open(directory, O_PATH | os.O_DIRECTORY)
+        try:
+            yield path_of(descriptor)
+        finally:
+            os.close(descriptor)
+    else:
+        yield _short_link(directory.absolute())
+
+
+def _short_link(directory: Path) -> str:
+    """Return a symlink that all of this user's processes share; remove those that lead nowhere."""
+    import hashlib
+
+    links = Path(f"/tmp/pybernetes-{os.geteuid()}")  # $TMPDIR is long on macOS
+    links.mkdir(mode=0o700, exist_ok=True)
+    if (info := links.lstat()).st_uid != os.geteuid() or info.st_mode != stat.S_IFDIR | 0o700:
+        raise OSError(errno.EPERM, "must be a private directory of this user", str(links))
+    for each in links.iterdir():
+        if not os.path.exists(each):
+            each.unlink(missing_ok=True)
+    link = links / hashlib.sha256(os.fsencode(directory)).hexdigest()[:12]
+    with suppress(FileExistsError):
+        link.symlink_to(directory)
+    return str(link)
+
+
+@contextmanager
 def socket_address(path: Path) -> Iterator[str]:
-    """Yield an address for `bind` and `connect`, which take at most 107 bytes. Raises OSError."""
-    directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY)
-    try:
-        yield f"/proc/self/fd/{directory}/{path.name}"
-    finally:
-        os.close(directory)
+    """Yield an address for `bind` and `connect`, however long the path is. Raises OSError."""
+    with short_path(path.parent) as directory:
+        yield f"{directory}/{path.name}"

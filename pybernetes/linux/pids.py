@@ -6,9 +6,13 @@ asyncio is imported lazily, because short commands do not need it.
 import errno
 import os
 import signal
+import sys
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+from . import IS_LINUX
 
 PIDFD_OPEN: Final = 434
 """The syscall number, which is the same on every architecture."""
@@ -32,6 +36,8 @@ def start_time(pid: int) -> str | None:
 
     Pid and start time together identify a process until the next reboot.
     """
+    if not IS_LINUX:
+        return _identity_and_state(pid)[0]
     stat = read_proc_file(pid, "stat")
     if stat is None:
         return None
@@ -41,12 +47,49 @@ def start_time(pid: int) -> str | None:
 
 def thread_states(pid: int) -> set[str]:
     """Return the states of a process's threads as in proc(5): R, S, D, T, t or Z."""
+    if not IS_LINUX:
+        return {*_identity_and_state(pid)[1]}
     try:
         threads = os.listdir(f"/proc/{pid}/task")
     except (FileNotFoundError, ProcessLookupError):
         return set()
     stats = (read_proc_file(pid, f"task/{thread}/stat") for thread in threads)
     return {stat.rpartition(")")[2].split()[0] for stat in stats if stat}
+
+
+def _identity_and_state(pid: int) -> tuple[str | None, str]:
+    """Without /proc. macOS does not tell a sleeping process from a running one."""
+    import psutil
+
+    try:
+        process = psutil.Process(pid)
+        state = {"zombie": "Z", "stopped": "T"}.get(process.status(), "R")
+    except psutil.NoSuchProcess as error:
+        return None, "Z" * isinstance(error, psutil.ZombieProcess)
+    # The hash covers the start time as the kernel has it; `create_time` follows clock changes.
+    return None if state == "Z" else str(hash(process)), state
+
+
+def command_lines() -> Iterator[str]:
+    """Yield the command line of each process, with spaces between its arguments."""
+    if IS_LINUX:
+        for pid in filter(str.isdecimal, os.listdir("/proc")):
+            yield (read_proc_file(int(pid), "cmdline") or "").replace("\0", " ")
+    else:
+        import psutil
+
+        yield from (" ".join(x.info["cmdline"] or ()) for x in psutil.process_iter(["cmdline"]))
+
+
+def tree_cpu_ticks(pid: int) -> int:
+    """Return the CPU time of a process and its descendants, without /proc; 0 if one just exited."""
+    import psutil
+
+    try:
+        tree = [root := psutil.Process(pid), *root.children(recursive=True)]
+        return round(sum(sum(each.cpu_times()[:2]) for each in tree) * os.sysconf("SC_CLK_TCK"))
+    except (psutil.NoSuchProcess, psutil.AccessDenied):
+        return 0
 
 
 def exit_descriptor(pid: int) -> int:
@@ -64,6 +107,8 @@ def exit_descriptor(pid: int) -> int:
 
 def _pidfd_open(pid: int) -> int:
     """Pythons that were built for old systems, such as uv's and conda's, lack os.pidfd_open."""
+    if sys.platform != "linux":
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     from .libc import checked, libc
@@ -79,7 +124,7 @@ def _watch_in_thread(pid: int) -> int:
     import select
     import threading
 
-    if read_proc_file(pid, "stat") is None:
+    if not thread_states(pid):
         raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
     started = start_time(pid)
     read_end, write_end = os.pipe()
@@ -89,9 +134,7 @@ def _watch_in_thread(pid: int) -> int:
         return now == started if now else bool(thread_states(pid) - {"Z", "X"})
 
     def watch() -> None:
-        try:
-            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
-        except ChildProcessError:  # only a parent is notified
+        if not _wait_for_child(pid):
             closed, wait_ms = select.poll(), 1
             closed.register(write_end, select.POLLERR)
             while is_running() and not closed.poll(wait_ms):
@@ -102,6 +145,15 @@ def _watch_in_thread(pid: int) -> int:
 
     threading.Thread(target=watch, name=f"exit of {pid}", daemon=True).start()
     return read_end
+
+
+def _wait_for_child(pid: int) -> bool:
+    """Block until a child has exited, without reaping it; return False if that is not possible."""
+    if sys.platform == "linux":  # macOS has os.waitid only from Python 3.13 on
+        with suppress(ChildProcessError):
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+            return True
+    return False
 
 
 async def gone(pid: int) -> None:

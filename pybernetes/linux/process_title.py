@@ -5,6 +5,7 @@ import os
 from functools import cache
 from pathlib import Path
 
+from . import IS_LINUX
 from .libc import libc
 
 _PR_SET_NAME = 15
@@ -20,6 +21,8 @@ def set_process_title(name: str, command: str) -> None:
     byte is not zero. Source: Linux fs/proc/base.c, get_mm_cmdline. A longer title is truncated.
     The command line stays as it is if that memory cannot be found.
     """
+    if not IS_LINUX:  # there, `forks.run_as` sets the title
+        return
     # OpenSSL and child processes read the environment from that memory. putenv makes a copy.
     for variable, value in os.environb.items():
         if variable:  # exec allows an empty name, and putenv does not

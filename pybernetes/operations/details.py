@@ -40,6 +40,8 @@ def observe(spec: ClusterSpec) -> dict[str, Json]:
 async def _query(
     spec: ClusterSpec, name: str, read: Callable[[grpc.aio.Channel], Awaitable[Json]]
 ) -> Json:
+    if name not in spec.ports:
+        return {"error": f"This cluster has no {name}."}
     files = TlsFiles(*(spec.pki / each for each in ("ca.crt", "admin.crt", "admin.key")))
     try:
         async with dial(f"{LOOPBACK}:{spec.ports[name]}", files) as channel:

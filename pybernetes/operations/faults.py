@@ -15,6 +15,7 @@ from typing import Self
 from pybernetes.cluster import forks, run_dir
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux.files import allocate
 
 SUPERVISOR = "supervisor"
 PYBERNETES = (sys.executable, "-m", "pybernetes")
@@ -148,7 +149,7 @@ class DiskFiller:
         step = min(stat.f_bfree * stat.f_frsize, FILL_STEP_BYTES)
         while step >= stat.f_frsize:
             try:
-                os.posix_fallocate(descriptor, os.fstat(descriptor).st_size, step)
+                allocate(descriptor, os.fstat(descriptor).st_size, step)
             except OSError as error:
                 if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                     raise

@@ -5,7 +5,6 @@ import os
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from decimal import Decimal
-from pathlib import Path
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client import KubeconfigError
@@ -14,6 +13,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import node_size
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
+from pybernetes.linux.machine import meminfo
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.rules.pod_resources import CPU, MEMORY, Amounts, amounts, requested
@@ -27,7 +27,7 @@ ACTIVE = "status.phase!=Succeeded,status.phase!=Failed"
 
 def capacity_of(spec: ClusterSpec) -> Amounts:
     """Return the CPU and memory capacity of each node that is not simulated."""
-    machine_kib = memory_of(Path("/proc/meminfo").read_text()).total_kib
+    machine_kib = memory_of(meminfo()).total_kib
     return {
         CPU: node_size.cpu_milli(spec.node_cpu) or (os.cpu_count() or 1) * 1000,
         MEMORY: (node_size.memory_kib(spec.node_memory) or machine_kib) << 10,

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +19,7 @@ from pybernetes.cluster import (
     launch,
     networks,
     old_proxy,
+    platforms,
     ports,
     preflight,
     programs,
@@ -227,6 +229,7 @@ def _desired_spec(
     if spec.has_rootless_network and spec.runtime == "auto":
         spec = replace(spec, runtime="process")
     validate(spec)
+    spec = platforms.adapted(spec)
     preflight.check_flags(spec, overrides)
     if spec.backup_to or overrides.keys() & BACKUP_SCHEDULE:
         from .backup import settings
@@ -257,6 +260,7 @@ def prepare(
     progress.refuse_half_restored(spec.data_dir)
     local.require_member(spec)
     spec = _with_transport(_with_saved_variables(preflight.with_node_groups(spec)), overrides)
+    spec = platforms.adapted(spec)  # the environment may have chosen the transport
     if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
         settings = launch.settings_of(os.environ)
         spec = replace(
@@ -276,9 +280,7 @@ def prepare(
         spec, sockets = networks.choose(spec, fixed, used_cidrs, data_dirs.networks_last_used())
         spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
     else:
-        sockets = [*reserved] or [
-            networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS
-        ]
+        sockets = [*reserved] or networks.reserve_all(spec)
     claimed = ports.claim(spec.api_port, spec.api_address)
     if claimed is not None:
         sockets.append(claimed)
@@ -350,21 +352,22 @@ def _fork(spec: ClusterSpec, sockets: list[socket.socket], owner: int | None) ->
             each.close()
         return systemd.start(spec, unit)
     sockets = [control.listen(spec), *sockets]
-
-    def run() -> int:
-        os.setsid()
-        programs.write_to(spec.logs / "supervisor.log")
-        os.chdir(spec.data_dir)
-        if spec.privileged or os.geteuid() == 0:
-            return supervise(spec, sockets, owner)
-        from .systemd import scope
-
-        return supervise(spec, sockets, owner, scope.enter(spec.data_dir))
-
-    pid = forks.fork(run)
+    main = partial(_supervise_detached, spec, sockets, owner)
+    pid = forks.fork(partial(forks.run_as, f"{run_dir.SUPERVISE}{spec.data_dir}", main))
     for each in sockets:
         each.close()
     return pid
+
+
+def _supervise_detached(spec: ClusterSpec, sockets: list[socket.socket], owner: int | None) -> int:
+    os.setsid()
+    programs.write_to(spec.logs / "supervisor.log")
+    os.chdir(spec.data_dir)
+    if spec.privileged or os.geteuid() == 0:
+        return supervise(spec, sockets, owner)
+    from .systemd import scope
+
+    return supervise(spec, sockets, owner, scope.enter(spec.data_dir))
 
 
 def supervise(

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -27,6 +26,7 @@ from pybernetes.cluster.spec import (
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
 from pybernetes.contracts import node_size
+from pybernetes.linux import IS_LINUX
 from pybernetes.machinery import releases
 from pybernetes.operations import faults
 from pybernetes.primitives.cached import cached_property
@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
+DEFAULT_RUNTIME = "process" if IS_LINUX else "fake"
 UP_TIMEOUT_S = 60
 STOP_TIMEOUT_S = 60
 
@@ -64,7 +65,7 @@ class Clusters:
         *,
         nodes: int = 1,
         controllers: str | Sequence[str] = "*",
-        runtime: str = "process",
+        runtime: str = DEFAULT_RUNTIME,
         images: str = "never",
         scheduler_config: Path | None = None,
         simulated_nodes: int | None = None,
@@ -89,7 +90,8 @@ class Clusters:
         those of the node autoscaler. The API is that of `kubernetes_version`, such as `"1.31"`,
         with `feature_gates` such as `{"ImageVolume": True}` or `"ImageVolume=true"`.
         """
-        _require_linux()
+        if runtime == "process":
+            _require_linux('runtime="process"')
         if not 0 <= nodes <= NODES_MAX:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
         for name, value, choices in (("runtime", runtime, RUNTIMES), ("images", images, IMAGES)):
@@ -143,11 +145,11 @@ class Clusters:
         The copy of an in-process cluster is one too. When it is closed, it may stay up until
         `stop_idle`, so that the next call can reuse it. Raises ClusterError.
         """
-        _require_linux()
         if not isinstance(snapshot, str | os.PathLike):
             if snapshot.archive is None or snapshot.is_in_process:
                 return self._in_process(self._background.run(self._host.acquire(snapshot)))
             snapshot = snapshot.archive
+        _require_linux("a copy of a cluster of separate processes")
         data_dir = self._next_directory()
         flags = f"--data-dir={data_dir}", f"--owner={os.getpid()}", f"--context={CONTEXT}"
         try:
@@ -170,7 +172,7 @@ class Clusters:
 
     @cached_property
     def _host(self) -> "Host":
-        from pybernetes.testbed.host import Host  # Linux only
+        from pybernetes.testbed.host import Host  # slow to import
 
         return Host(self._directory)
 
@@ -191,7 +193,7 @@ class Clusters:
         *,
         stores: int = 1,
         nodes: int = 1,
-        runtime: str = "process",
+        runtime: str = DEFAULT_RUNTIME,
         images: str = "never",
         simulated_nodes: int | None = None,
         keep: str = "",
@@ -211,7 +213,8 @@ class Clusters:
         settings, and stays up. `rootless_network="isolated"` gives pods their own network without
         root too. Raises ClusterError with the output of `pybernetes up`.
         """
-        _require_linux()
+        if runtime != "fake" or rootless_network != HOST:
+            _require_linux("a cluster with real pods")
         data_dir = data_dirs.directory_of(keep) if keep else self._next_directory()
         target = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         flags = [] if keep else [f"--owner={os.getpid()}"]
@@ -284,10 +287,10 @@ def _stop(spec: ClusterSpec) -> None:
             remove(path)
 
 
-def _require_linux() -> None:
-    if sys.platform != "linux":
+def _require_linux(what: str) -> None:
+    if not IS_LINUX:
         pytest.fail(
-            "only Linux can start a cluster for a test. Here, start the shared one with"
+            f'{what} needs Linux. Here, use runtime="fake", or start the shared cluster with'
             " `pybernetes up --in-docker`, and pass its kubeconfig with --pyb-kubeconfig=FILE",
             pytrace=False,
         )

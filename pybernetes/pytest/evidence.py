@@ -41,6 +41,8 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     lines.append(f"Objects, events and logs: {directory}")
     if pyb.cluster.spec is not None:
         lines.append(f"Logs of the cluster components: {pyb.cluster.spec.logs}")
+        if pyb.cluster.spec.is_loopback_only:
+            lines.append("Pods run nothing here; real ones need `pybernetes up --in-docker`.")
     return "\n".join(lines)
 
 

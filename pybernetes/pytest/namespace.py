@@ -17,6 +17,7 @@ import pytest
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.client.raw import JsonPatch
 from pybernetes.client.resources import UnknownResource
+from pybernetes.cluster import platforms
 from pybernetes.linux import high_ports, rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
@@ -353,6 +354,8 @@ class Namespace(Generic[C]):
         if not ports or spec.get("clusterIP", "None") == "None":
             requirement = f"port {port}" if port else "a cluster IP"
             raise ValueError(f"service {service} does not have {requirement}")
+        if self.cluster.spec and self.cluster.spec.is_loopback_only:
+            platforms.require_linux("traffic to a Service")
 
         def is_ready(endpoints: Json) -> bool:
             return any(each.get("addresses") for each in endpoints.get("subsets") or ())

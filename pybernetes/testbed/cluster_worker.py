@@ -21,7 +21,7 @@ from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.host.folders import remove
 from pybernetes.transport.log import NullOutput, write_to
 
-from .clusters import Channel
+from .clusters import WORKER, Channel
 from .host import Host
 
 IMPORTED_LATE = ("cluster.pki.issuer", "formats.yaml_events", "services.nodeagent.pods.simulator")
@@ -73,6 +73,8 @@ def main() -> None:
     gc.freeze()
     directory, workers = Path(mkdtemp(prefix="pybernetes-clusters-")), list[int]()
     try:
+        if WORKER in sys.argv:
+            sys.exit(_work(os.dup(sys.stdin.fileno()), directory))
         with socket.socket(fileno=sys.stdin.fileno()) as pool:
             while descriptors := socket.recv_fds(pool, 1, 1)[1]:
                 work = partial(_work, descriptors[0], directory / str(len(workers)))

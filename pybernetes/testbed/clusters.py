@@ -11,7 +11,7 @@
 The pool has a fork server, which imports the services once and forks a worker for each socket that
 it is sent. A worker hosts one in-process cluster after another, and exchanges pickles with the
 pool. When the sockets close, as they do when the parent is killed, the workers stop their clusters
-and the server removes their files.
+and the server removes their files. On macOS, where forks are not safe, each worker starts afresh.
 
 Fake pods skip the delays of their probes here, so they are Ready once the cluster has settled.
 Their hostPath volumes are not created on the host, which would need root and outlast the cluster.
@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, Any, Self
 from pybernetes import own_process
 from pybernetes.client.settle import Components
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux import IS_LINUX
 
 from .settling import components_of
 
@@ -42,6 +43,8 @@ EMPTY = ClusterSpec(Path(), runtime="fake", images="never")
 START_S = 120.0
 STOP_S = 60.0
 LENGTH_BYTES = 4
+WORKER = "worker"
+"""The argument that makes the fork server's program one worker instead."""
 
 
 class Channel:
@@ -95,6 +98,7 @@ class ClusterPool:
     """An async context manager that has one worker process for each cluster in use."""
 
     def __init__(self) -> None:
+        self._processes: list[asyncio.subprocess.Process] = []
         self._workers: list[Channel] = []
         self._idle: list[Channel] = []
         self._directories: dict[Channel, Path] = {}
@@ -102,26 +106,34 @@ class ClusterPool:
         self._components: dict[Path, tuple[Components, AsyncExitStack]] = {}
 
     async def __aenter__(self) -> Self:
-        self._control, theirs = socket.socketpair()
+        self._control = await self._spawn() if IS_LINUX else None
+        return self
+
+    async def _spawn(self, *arguments: str) -> socket.socket:
+        ours, theirs = socket.socketpair()
         with theirs:
-            self._server = await asyncio.create_subprocess_exec(
+            process = await asyncio.create_subprocess_exec(
                 *own_process.command(f"{__package__}.cluster_worker"),
+                *arguments,
                 stdin=theirs.fileno(),
                 start_new_session=True,  # Ctrl-C is for the parent, which then closes the pool
             )
-        return self
+        self._processes.append(process)
+        return ours
 
     async def __aexit__(self, *_: object) -> None:
-        self._control.close()
+        if self._control is not None:
+            self._control.close()
         for worker in self._workers:
             worker.close()
         for _components, held in self._components.values():
             await held.aclose()
-        try:
-            await asyncio.wait_for(self._server.wait(), STOP_S)
-        except TimeoutError:
-            os.killpg(self._server.pid, signal.SIGKILL)
-            await self._server.wait()
+        for process in self._processes:
+            try:
+                await asyncio.wait_for(process.wait(), STOP_S)
+            except TimeoutError:
+                os.killpg(process.pid, signal.SIGKILL)
+                await process.wait()
 
     @asynccontextmanager
     async def fresh(self, origin: "Snapshot | ClusterSpec" = EMPTY) -> AsyncIterator[ClusterSpec]:
@@ -150,8 +162,11 @@ class ClusterPool:
         return self._components[spec.data_dir][0]
 
     async def _new_worker(self) -> Channel:
-        ours, theirs = socket.socketpair()
-        with theirs, suppress(ConnectionError):  # the first request reports that nobody responds
-            socket.send_fds(self._control, [b"\0"], [theirs.fileno()])
+        if self._control is None:
+            ours = await self._spawn(WORKER)
+        else:
+            ours, theirs = socket.socketpair()
+            with theirs, suppress(ConnectionError):  # the first request reports it
+                socket.send_fds(self._control, [b"\0"], [theirs.fileno()])
         self._workers.append(worker := Channel(*await asyncio.open_connection(sock=ours)))
         return worker

@@ -10,6 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from pybernetes.linux import IS_LINUX
+from pybernetes.linux.pids import tree_cpu_ticks
+
 from . import reaper
 
 READ_BYTES = 65_536
@@ -98,8 +101,10 @@ class Process:
     def activity(self) -> tuple[bool, int]:
         """Return whether any thread of any descendant has work, and their CPU time in ticks.
 
-        A thread that waits for a CPU has work. Without /proc, no thread is seen.
+        A thread that waits for a CPU has work. Without /proc, only CPU time shows work.
         """
+        if not IS_LINUX:
+            return False, tree_cpu_ticks(self.pid)
         has_work, ticks = False, 0
         pids = [self._reaper.pid, self.pid]
         for pid in pids:  # grows by the children of each

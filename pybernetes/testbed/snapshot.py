@@ -10,7 +10,7 @@ from dataclasses import field
 from datetime import timedelta
 from pathlib import Path
 
-from pybernetes.cluster import plan
+from pybernetes.cluster import plan, platforms
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
@@ -61,6 +61,7 @@ async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None 
             leases = await store.time_to_live({each.lease for each in stored} - {0})
         revision = store.revision
     else:
+        platforms.require_linux("a snapshot with volumes")
         backup = await asyncio.to_thread(_save, spec, file)
         stored, leases, revision = backup.keys, backup.leases, backup.manifest.revision
     records = tuple(

@@ -4,20 +4,20 @@ import socket
 from contextlib import suppress
 
 from pybernetes.cluster import ports
+from pybernetes.linux.sockets import reserve_port
 
 NETWORKS = range(12, 76)
 """The second octets of the /16 networks in 10/8. Clusters choose theirs from 96 upwards."""
+NETWORK_PORTS = 9_100
+"""A network is reserved as this port plus its octet. Clusters allocate higher ones."""
 
 
 def free_network() -> str:
     """Reserve a /16 for the lifetime of this process; return its prefix, such as `10.130`."""
     for number in NETWORKS:
-        holder = socket.socket(socket.AF_UNIX)
         with suppress(OSError):
-            holder.bind(f"\0pybernetes-test-10.{number}")
-            holder.detach()  # the socket stays open until the process exits
+            reserve_port(NETWORK_PORTS + number).detach()  # stays open until the process exits
             return f"10.{number}"
-        holder.close()
     raise OSError("tests use all networks that there are for them")
 
 

@@ -158,7 +158,8 @@ class _TlsListener:
                 return
             if (connection := self._distribute(accepted)) is None:
                 continue
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with suppress(OSError):  # macOS refuses once the client has reset the connection
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._anonymous.add(connection, partial(_shut_down, connection))
             handshake = self._loop.create_task(self._connect(connection))
             self._handshakes[handshake] = connection

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import sys
 from contextlib import suppress
 
 
@@ -13,7 +14,7 @@ def end_when_unacknowledged(
     The time during which a live peer's receive window is full counts as well. Linux only.
     """
     connection = transport.get_extra_info("socket")
-    if connection is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
+    if sys.platform == "linux" and connection is not None:
         with suppress(OSError, ValueError):  # already closed; its protocol is notified
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, probes)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)

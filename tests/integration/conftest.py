@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes import transport
 from pybernetes.pytest import Cluster, Clusters
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 from tests.support.kubectl_session import Session
@@ -20,6 +21,10 @@ from tests.support.requirements import require, require_runtime, unmet
 from tests.support.runtime_bench import KINDS, Bench, running
 
 RUNTIMES = ("process", pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.long]))
+
+# `pytester` forgets the modules that its test has imported. With a second copy of the transport,
+# the next in-process cluster would not start.
+transport.load()
 
 
 @pytest.fixture(scope="session", autouse=True)

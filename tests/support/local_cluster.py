@@ -18,6 +18,7 @@ from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.tls import TlsFiles
 from pybernetes.operations import faults
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.pytest.clusters import DEFAULT_RUNTIME
 from pybernetes.testing.ports import free_port
 
 PYBERNETES = Path(sys.executable).with_name("pybernetes")
@@ -31,7 +32,7 @@ class LocalCluster:
     data_dir: Path
     stores: int = 1
     nodes: int = 1
-    runtime: str = "process"
+    runtime: str = DEFAULT_RUNTIME
     api_port: int = field(default_factory=free_port)
     simulated_nodes: int = 0
     transport: str = ""

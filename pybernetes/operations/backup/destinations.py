@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.linux.files import sync_directory
+from pybernetes.linux.files import sync, sync_directory
 
 from .locations import S3, errors_at
 
@@ -66,7 +66,7 @@ class Directory:
                     fcntl.flock(file, fcntl.LOCK_EX)
                 yield file
                 file.flush()
-                os.fsync(descriptor)
+                sync(descriptor)
                 os.replace(partial, path)
         finally:
             Path(partial).unlink(missing_ok=True)

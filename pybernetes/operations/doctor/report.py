@@ -13,7 +13,7 @@ from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
 from . import packages, pasting
-from .checks import ERROR, OK, Check
+from .checks import ERROR, OK, WARNING, Check
 
 
 def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: bool) -> int:
@@ -78,5 +78,5 @@ def _runtime(spec: ClusterSpec | None) -> Check:
 def _docker_only() -> Check:
     if asyncio.run(detect_runtime()).engine_answered:
         return Check("runtime", OK, "Docker responds; use `pybernetes up --in-docker`")
-    cause = f"clusters on {sys.platform} need Docker, and no engine responds"
-    return Check("runtime", ERROR, cause, "start Docker, then run `pybernetes up --in-docker`")
+    cause = f"no Docker engine responds, so on {sys.platform} only `--runtime fake` works"
+    return Check("runtime", WARNING, cause, "start Docker, then run `pybernetes up --in-docker`")

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Protocol, TypeVar
 
+from pybernetes.linux import IS_LINUX
 from pybernetes.transport import activation
 
 BACKLOG = 1_024
@@ -44,8 +45,12 @@ def _listen(address: str) -> socket.socket:
 
 
 def _report(line: str) -> None:
-    """Also write to the standard error of the test if envtest discards ours, its default."""
+    """Also write to the standard error of the test if envtest discards ours, its default.
+
+    Without /proc, the terminal is the nearest substitute.
+    """
     print(line, file=sys.stderr)
     if os.path.samestat(os.fstat(sys.stderr.fileno()), os.stat(os.devnull)):
-        with suppress(OSError), open(f"/proc/{os.getppid()}/fd/2", "a") as test_output:
+        path = f"/proc/{os.getppid()}/fd/2" if IS_LINUX else "/dev/tty"
+        with suppress(OSError), open(path, "a") as test_output:
             print(line, file=test_output)

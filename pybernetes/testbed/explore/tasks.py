@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux.machine import meminfo, usable_cpus
 from pybernetes.transport.tasks import TaskGroup
 
 from .scenario import JOBS_MAX
@@ -44,7 +45,7 @@ class Slots:
     """Limits the runs that work, and those that exist. With `jobs=1` only one exists at a time."""
 
     def __init__(self, jobs: int | None, on_change: Callable[[], None]) -> None:
-        cores = len(os.sched_getaffinity(0))
+        cores = usable_cpus()
         working = jobs or min(cores * RUNS_PER_CORE, JOBS_MAX)
         live = min(max(working, cores * LIVE_PER_CORE), JOBS_MAX, _free_bytes() // RUN_BYTES)
         self.is_exclusive = jobs == 1
@@ -85,11 +86,11 @@ class Slots:
 
 def slowdown() -> float:
     """Return the factor by which the machine's load stretches a timeout."""
-    return min(max(1.0, os.getloadavg()[0] / len(os.sched_getaffinity(0))), SLOWDOWN_MAX)
+    return min(max(1.0, os.getloadavg()[0] / usable_cpus()), SLOWDOWN_MAX)
 
 
 def _free_bytes() -> int:
-    lines = Path("/proc/meminfo").read_text().splitlines()
+    lines = meminfo().splitlines()
     free = next(int(each.split()[1]) << 10 for each in lines if each.startswith("MemAvailable"))
     limit = Path("/sys/fs/cgroup/memory.max")
     text = limit.read_text().strip() if limit.exists() else ""

@@ -17,6 +17,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
 from pybernetes.contracts import node_size
+from pybernetes.linux.machine import meminfo
 from pybernetes.machinery import host_restrictions
 from pybernetes.transport.ticks import until_tick_s
 
@@ -48,7 +49,6 @@ from . import delegation, leftovers
 from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable, find
 
 MOUNTS: Final = Path("/proc/self/mountinfo")
-MEMINFO: Final = Path("/proc/meminfo")
 KIB: Final = 1024
 SYNC_INTERVAL_S: Final = 2.0
 CLASSES: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
@@ -91,7 +91,7 @@ class PodGroups:
         self.is_v1 = isinstance(hierarchy, V1) and not disabled_reason
         self.size = size
         """The node's --node-cpu and --node-memory; zero means the whole machine."""
-        self.capacity_bytes = size.memory_bytes or memory_of(MEMINFO.read_text()).total_kib * KIB
+        self.capacity_bytes = size.memory_bytes or memory_of(meminfo()).total_kib * KIB
         self.memory_bytes = self.capacity_bytes - int(reserved("memory", settings))
         """Memory available to all pods together."""
         self.timings = Timings(DEFAULT_BUCKETS_S)

@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.component.logs import get_logger
-
-from ..host.inotify import short_path
+from pybernetes.linux.files import short_path
 
 if TYPE_CHECKING:
     from .plugin_devices import PluginDevices
@@ -41,6 +40,7 @@ class PluginSocket:
     async def run(self) -> None:
         """Serve registrations until cancelled."""
         loop, directory = asyncio.get_running_loop(), self._data_dir / DIRECTORY
+        directory.mkdir(parents=True, exist_ok=True)
         with (
             short_path(directory) as short_directory,
             closing(socket.socket(socket.AF_UNIX)) as listener,

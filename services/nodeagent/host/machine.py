@@ -9,6 +9,7 @@ from typing import Final
 
 from pybernetes.contracts import node_size
 from pybernetes.linux.boot import boot_id
+from pybernetes.linux.machine import meminfo
 
 from ..config import Config
 from ..core.node.report import Machine, capacity_of, memory_of
@@ -22,7 +23,7 @@ def measure(config: Config) -> Machine:
 
     The disk size is that of the file system of the data directory.
     """
-    memory = memory_of(Path("/proc/meminfo").read_text())
+    memory = memory_of(meminfo())
     disk = shutil.disk_usage(config.data_dir if config.data_dir.exists() else "/")
     machine_id = _read("/etc/machine-id")
     return Machine(
@@ -31,7 +32,7 @@ def measure(config: Config) -> Machine:
         swap_kib=memory.swap_kib,
         disk_bytes=disk.total,
         kernel=platform.release(),
-        os_image=_os_release().get("PRETTY_NAME", "Linux"),
+        os_image=_os_release().get("PRETTY_NAME", platform.system()),
         machine_id=machine_id,
         system_uuid=_read("/sys/class/dmi/id/product_uuid") or machine_id,
         boot_id=boot_id(),

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.linux.libc import checked, libc
+from pybernetes.linux.machine import mountinfo
 from pybernetes.primitives.dataclass import dataclass
 
 MS_RDONLY: Final = 1
@@ -97,7 +98,8 @@ def mount_of(path: Path) -> Mounted:
     """Return the mount that contains a path."""
     real = Path(os.path.realpath(path))
     mounts = [each for each in _mounts(b"") if real.is_relative_to(each.path)]
-    return max(reversed(mounts), key=lambda each: len(each.path.parts))
+    unlisted = Mounted(Path("/"), "", is_shared=True, is_slave=False)  # for fake pods on macOS
+    return max(reversed(mounts), key=lambda each: len(each.path.parts), default=unlisted)
 
 
 def unmount_below(directory: Path) -> None:
@@ -109,15 +111,14 @@ def unmount_below(directory: Path) -> None:
 def _mounts(mark: bytes) -> list[Mounted]:
     """Parse the mountinfo lines that contain `mark`; the result may include extra mounts."""
     mounts = []
-    with open("/proc/self/mountinfo", "rb") as file:
-        for line in file:
-            if mark not in line and b"\\" not in line:
-                continue
-            left, _, right = line.partition(b" - ")
-            fields = left.split(b" ")
-            text = fields[4].decode("unicode_escape").encode("latin-1")
-            is_shared = any(each.startswith(b"shared:") for each in fields[6:])
-            is_slave = any(each.startswith(b"master:") for each in fields[6:])
-            path, type_ = Path(os.fsdecode(text)), right.split()[0].decode()
-            mounts.append(Mounted(path, type_, is_shared, is_slave))
+    for line in mountinfo():
+        if mark not in line and b"\\" not in line:
+            continue
+        left, _, right = line.partition(b" - ")
+        fields = left.split(b" ")
+        text = fields[4].decode("unicode_escape").encode("latin-1")
+        is_shared = any(each.startswith(b"shared:") for each in fields[6:])
+        is_slave = any(each.startswith(b"master:") for each in fields[6:])
+        path, type_ = Path(os.fsdecode(text)), right.split()[0].decode()
+        mounts.append(Mounted(path, type_, is_shared, is_slave))
     return mounts

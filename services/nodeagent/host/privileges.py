@@ -2,10 +2,10 @@
 
 import os
 from functools import lru_cache
-from pathlib import Path
 from typing import Final
 
 from pybernetes.linux.gvisor import is_gvisor
+from pybernetes.linux.machine import has_capabilities
 
 from .user_namespace import is_inside
 
@@ -33,5 +33,4 @@ def can_switch_users() -> bool:
 def _is_root_with(capabilities: int) -> bool:
     if capabilities & CAP_SYS_ADMIN and is_gvisor():
         return False
-    effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
-    return os.geteuid() == 0 and int(effective, 16) & capabilities == capabilities
+    return os.geteuid() == 0 and has_capabilities(capabilities)

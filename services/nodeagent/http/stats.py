@@ -9,6 +9,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
+from pybernetes.linux.machine import cpu_stat
 from pybernetes.linux.pids import read_proc_file
 
 from ..config import Config
@@ -29,7 +30,6 @@ from ..host.machine import measure
 from ..node.meter import Measurement
 from ..node.statistics import Statistics
 
-PROC: Final = Path("/proc")
 BLOCK_DEVICES: Final = Path("/sys/dev/block")
 
 
@@ -110,6 +110,5 @@ def _block_devices() -> dict[str, str]:
 
 
 def _booted_at() -> datetime:
-    pod_traffic = (PROC / "stat").read_text().splitlines()
-    btime = next(line for line in pod_traffic if line.startswith("btime "))
+    btime = next(line for line in cpu_stat().splitlines() if line.startswith("btime "))
     return datetime.fromtimestamp(int(btime.split()[1]), UTC)

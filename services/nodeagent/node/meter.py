@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.component.clock import Clock
+from pybernetes.linux.machine import cpu_stat, meminfo
 from pybernetes.linux.pids import read_proc_file
 from pybernetes.primitives.dataclass import dataclass
 
@@ -95,7 +96,7 @@ class Meter:
                 await asyncio.sleep(wait_s)
             snapshot = await self._read()
         now = snapshot.reading
-        memory_bytes = usage.node_memory_bytes((PROC / "meminfo").read_text())
+        memory_bytes = usage.node_memory_bytes(meminfo())
         if self._groups.size.memory_bytes:
             memory_bytes = await asyncio.to_thread(self._memory_of_pods, snapshot)
         node = MeasuredUsage(usage.nanocores(now, previous), memory_bytes, now.node_cpu_s)
@@ -124,7 +125,7 @@ class Meter:
 
     def _node_cpu_s(self, cpu_s: Mapping[Run, float]) -> float:
         if not self._groups.size.cpu_milli:
-            return usage.node_cpu_ticks((PROC / "stat").read_text()) / TICKS_PER_S
+            return usage.node_cpu_ticks(cpu_stat()) / TICKS_PER_S
         pods = self.cgroup_usage()
         return pods.cpu_ns / NANOS if pods else usage.accumulated_cpu_s(self._latest, cpu_s)
 

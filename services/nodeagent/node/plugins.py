@@ -15,6 +15,8 @@ import grpc
 
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.channel import dial
+from pybernetes.linux.directory_watcher import DirectoryWatcher
+from pybernetes.linux.files import short_path
 from pybernetes.machinery import errors
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.rpc.csi import registration_pb2 as pb
@@ -23,7 +25,6 @@ from pybernetes.rpc.csi import registration_pb2_grpc as pb_grpc
 from ..config import Config
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
-from ..host.inotify import DirectoryWatcher, short_path
 
 TIMEOUT_S: Final = 10.0
 RETRY_S, RETRY_MAX_S = 0.5, 60.0
@@ -78,6 +79,7 @@ class Plugins:
 
     async def run(self) -> None:
         """Watch the directory until cancelled."""
+        registry_dir(self._config).mkdir(parents=True, exist_ok=True)
         with (
             short_path(registry_dir(self._config)) as self._short_dir,
             short_path(self._data_dir) as self._short_data_dir,

@@ -7,6 +7,7 @@ from typing import Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
+from pybernetes.linux import IS_LINUX
 
 from ..cgroups.pods import PodGroups, open_groups
 from ..config import Config
@@ -15,13 +16,14 @@ from ..host import log_links
 from ..host.privileges import is_root
 from ..runtime.choice import RuntimeChoice, record_runtime, recorded_runtime
 from ..runtime.detect import DETECT_TIMEOUT_S, START_TIMEOUT_S, detect_runtime
-from ..runtime.process import runtime as process
-from ..runtime.process.runtime import ProcessRuntime
 from ..runtime.protocol import ContainerRuntime, EndPods, remove_pods
 from ..uninterrupted import in_thread
 from ..volumes import files as volumes
 from .settings import read
 from .stopping import stop_pods
+
+if IS_LINUX:  # not on demand, so that a supervisor preloads it
+    from ..runtime.process import runtime as process
 
 CHOICE: Final = "auto-runtime"
 """A legacy file in the node's data directory, with a boot ID and the runtime of its pods."""
@@ -47,7 +49,7 @@ async def choose(
 
             return CriRuntime(config, clock, settings)
         case "process":
-            return ProcessRuntime(config, clock, groups, settings)
+            return process.ProcessRuntime(config, clock, groups, settings)
         case "fake":
             from ..runtime.fake import FakeRuntime
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
-from pybernetes.linux.files import read_kernel_file
+from pybernetes.linux import machine
 from pybernetes.linux.pids import read_proc_file
 from pybernetes.primitives.cached import cached_property
 
@@ -33,9 +33,6 @@ from ..volumes import files
 from .meter import Measurement, Meter, ObservedLookup
 
 PROC: Final = Path("/proc")
-MEMINFO: Final = PROC / "meminfo"
-LOADAVG: Final = PROC / "loadavg"
-PID_MAX: Final = PROC / "sys/kernel/pid_max"
 
 
 class Statistics:
@@ -172,11 +169,11 @@ class Statistics:
 
     @cached_property
     def _booted_at(self) -> datetime:
-        return datetime.fromtimestamp(numbers((PROC / "stat").read_text())["btime"], UTC)
+        return datetime.fromtimestamp(numbers(machine.cpu_stat())["btime"], UTC)
 
     def _read_node(self, containers: Usage | None) -> Node:
         """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
-        meminfo = read_kernel_file(MEMINFO).splitlines()
+        meminfo, (pids, pids_max) = machine.meminfo().splitlines(), machine.pid_usage()
         data_dir = self._config.data_dir
         runtime_dir = self._runtime.image_folder or self._runtime.folder
         size_bytes = self._groups.size.memory_bytes
@@ -185,8 +182,8 @@ class Statistics:
             name=self._config.node_name,
             booted_at=self._booted_at,
             meminfo={line.partition(":")[0]: int(line.split()[1]) for line in meminfo},
-            pids=int(read_kernel_file(LOADAVG).split()[3].partition("/")[2]),
-            pids_max=int(_read_optional(PID_MAX) or 0) or None,
+            pids=pids,
+            pids_max=pids_max,
             disk=disk_of(data_dir),
             image_disk=disk_of(runtime_dir) if runtime_dir else None,
             pods=self.meter.cgroup_usage() or (containers if is_summed else None),

@@ -5,6 +5,7 @@ import stat
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Container
+from pybernetes.linux.files import path_of
 
 from ..core.pods.environment import ConfigError
 from ..volumes.sub_paths import open_inside
@@ -32,7 +33,7 @@ def _text(volume: Path, path: str) -> str:
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise ConfigError(f"couldn't parse env file: {path} is not a file")
-        with open(f"/proc/self/fd/{descriptor}", "rb") as file:
+        with open(path_of(descriptor), "rb") as file:
             return file.read(BYTES_MAX).decode()
     finally:
         os.close(descriptor)

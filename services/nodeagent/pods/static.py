@@ -7,12 +7,12 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.kinds import key_of
 from pybernetes.component import yaml_text
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.directory_watcher import DirectoryWatcher
 from pybernetes.machinery.resource import Json
 
 from ..boundaries import raise_if_exhausted
 from ..config import Config
 from ..core.node.settings import Settings
-from ..host.inotify import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 FILE_BYTES_MAX = 10 << 20

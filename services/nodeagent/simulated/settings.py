@@ -6,9 +6,9 @@ from pathlib import Path
 from pybernetes.component import yaml_text
 from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.directory_watcher import DirectoryWatcher
 
 from ..core.simulated.settings import Settings, settings_of
-from ..host.inotify import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 log = get_logger("settings")

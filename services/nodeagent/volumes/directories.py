@@ -14,6 +14,9 @@ from pathlib import Path
 
 import msgspec
 
+from pybernetes.linux import IS_LINUX
+from pybernetes.linux.files import sync_directory
+
 from ..host import folders, trees, usage, volume_owners
 from ..host.user_namespace import Ids
 
@@ -23,18 +26,18 @@ def copy(source: Path, partial: Path, target: Path) -> None:
     remove(partial)
     _require_space(source, target.parent)
     try:
-        records = trees.read(source.parent, [source.name])
-        trees.write(partial.parent, _changed(records, 0, name=os.fsencode(partial.name)))
-        folders.sync(partial)
+        if IS_LINUX:
+            records = trees.read(source.parent, [source.name])
+            trees.write(partial.parent, _changed(records, 0, name=os.fsencode(partial.name)))
+            folders.sync(partial)
+        else:  # fake pods neither change files during the copy nor own any
+            shutil.copytree(source, partial, symlinks=True)
+            os.sync()
     except OSError:
         remove(partial)
         raise
     partial.rename(target)
-    parent = os.open(target.parent, os.O_RDONLY)
-    try:
-        os.fsync(parent)
-    finally:
-        os.close(parent)
+    sync_directory(target.parent)
 
 
 def copy_for(source: Path, target: Path, owner: Ids) -> None:
@@ -73,11 +76,12 @@ def _exit_with_agent() -> None:
 
 def main(*arguments: str) -> None:
     """Run a command; exit with the cause of a failure."""
-    from ..runtime.process.namespaces import restriction  # Linux only; `remove` runs on macOS
-    from ..runtime.process.shim import users
+    if IS_LINUX and os.geteuid() != 0:
+        from ..runtime.process.namespaces import restriction
+        from ..runtime.process.shim import users
 
-    if os.geteuid() != 0 and not restriction(network=False):  # else this user owns every file
-        users.enter_own()
+        if not restriction(network=False):  # without user namespaces, this user owns every file
+            users.enter_own()
     threading.Thread(target=_exit_with_agent, daemon=True).start()
     try:
         match arguments:

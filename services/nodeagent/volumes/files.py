@@ -16,6 +16,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
+from pybernetes.linux.files import O_PATH, path_of
 from pybernetes.machinery.host_restrictions import format_needs_root
 
 from ..core.pods.environment import ConfigError
@@ -246,7 +247,7 @@ def _sub_path(volume: Path, mount: Mount, container: str, mount_point: Path) -> 
         descriptor = sub_paths.open_inside(volume, mount.sub_path)
         try:
             if not is_root():  # mounting is not possible
-                return Path(os.readlink(f"/proc/self/fd/{descriptor}"))
+                return Path(os.path.realpath(path_of(descriptor)))
             return sub_paths.bind_descriptor(descriptor, mount_point)
         finally:
             os.close(descriptor)
@@ -258,7 +259,7 @@ def _sub_path(volume: Path, mount: Mount, container: str, mount_point: Path) -> 
 def _recursive_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     """Return a recursively read-only bind mount of a path."""
     if source != mount_point:
-        descriptor = os.open(source, os.O_PATH | os.O_CLOEXEC)
+        descriptor = os.open(source, O_PATH | os.O_CLOEXEC)
         try:
             sub_paths.bind_descriptor(descriptor, mount_point)
         finally:

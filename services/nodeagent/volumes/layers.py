@@ -4,6 +4,8 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from pybernetes.linux.files import O_PATH
+
 from ..host import mounting, user_namespace
 from ..uninterrupted import in_own_thread
 from . import sub_paths
@@ -17,7 +19,7 @@ def mount(layers: Sequence[Path], target: Path) -> Path:
     if len(layers) > 1:
         _overlay(layers, target)
         return target
-    descriptor = os.open(layers[0], os.O_PATH | os.O_CLOEXEC)
+    descriptor = os.open(layers[0], O_PATH | os.O_CLOEXEC)
     try:
         sub_paths.bind_descriptor(descriptor, target)
         mounting.make_read_only(target)

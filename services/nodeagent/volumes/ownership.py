@@ -8,6 +8,8 @@ import os
 import stat
 from pathlib import Path
 
+from pybernetes.linux.files import O_PATH, path_of
+
 from ..host.privileges import is_root
 from ..host.user_namespace import nearest_gid
 
@@ -45,12 +47,12 @@ def _root_matches(path: Path, group: int) -> bool:
 
 def _set_entry_group(name: str, directory: int | None, group: int, mode: int) -> None:
     try:
-        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=directory)
+        descriptor = os.open(name, O_PATH | os.O_NOFOLLOW, dir_fd=directory)
     except FileNotFoundError:  # a running container has removed it
         return
     try:
         entry_stat = os.fstat(descriptor)
-        fd_path = f"/proc/self/fd/{descriptor}"
+        fd_path = path_of(descriptor)
         if stat.S_ISLNK(entry_stat.st_mode):
             os.chown(name, -1, group, dir_fd=directory, follow_symlinks=False)
             return

@@ -9,10 +9,12 @@ import os
 import stat
 from pathlib import Path
 
+from pybernetes.linux.files import O_PATH, path_of
+
 from ..core.pods.environment import ConfigError
 from ..host import mounting
 
-OPEN_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+OPEN_FLAGS = O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def open_inside(volume: Path, relative: str, *, make: bool = True) -> int:
@@ -48,8 +50,7 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
         if target.is_dir():
             target.rmdir()
         target.touch()
-    source = f"/proc/self/fd/{descriptor}"
-    mounting.mount(source, target, flags=mounting.MS_BIND | mounting.MS_REC)
+    mounting.mount(path_of(descriptor), target, flags=mounting.MS_BIND | mounting.MS_REC)
     return target
 
 
@@ -62,7 +63,7 @@ def _open_component(directory: int, name: str, mode: int | None) -> int:
         os.mkdir(name, dir_fd=directory)
         fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
         if stat.S_ISDIR(os.fstat(fd).st_mode):
-            os.chmod(f"/proc/self/fd/{fd}", mode)
+            os.chmod(path_of(fd), mode)
     if stat.S_ISLNK(os.fstat(fd).st_mode):  # replaced by a symlink since it was resolved
         os.close(fd)
         raise ConfigError("the path contains a symlink that was created concurrently")

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection
 from typing import NamedTuple, Protocol, cast
 
 from pybernetes.linux import high_ports
+from pybernetes.linux.sockets import IP_FREEBIND
 
 from ..core.table import TCP, Backend, Front
 from ..firewall.client_addresses import ClientAddresses
@@ -15,7 +16,6 @@ from .sides import Chooser
 BACKLOG = 4096
 """The listen backlog; the kernel caps it at net.core.somaxconn."""
 
-IP_FREEBIND = 15
 """linux/in.h: bind to an address that this host does not have yet."""
 
 

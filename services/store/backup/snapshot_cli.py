@@ -15,6 +15,7 @@ import grpc
 from pybernetes.component.config import check_address
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles, tls_files
+from pybernetes.linux.files import sync
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
 
@@ -99,7 +100,7 @@ async def _download(endpoint: str, tls: TlsFiles | None, path: Path) -> None:
             async for response in stub.Snapshot(pb.SnapshotRequest(), timeout=SAVE_S):
                 file.write(response.blob)
             file.flush()
-            os.fsync(file.fileno())
+            sync(file.fileno())
 
 
 def _private_file(path: Path) -> BinaryIO:

@@ -16,7 +16,7 @@ from threading import Thread as OsThread
 from typing import Protocol, TypeVar, cast
 
 from pybernetes.component.crashes import Fatal
-from pybernetes.linux.files import sync_directory
+from pybernetes.linux.files import sync, sync_directory
 
 from .space import Space
 
@@ -167,7 +167,7 @@ class SystemFile:
     def cut(self, size: int) -> None:
         if os.fstat(self._fd).st_size != size:
             os.ftruncate(self._fd, size)
-            os.fsync(self._fd)
+            sync(self._fd)
         os.lseek(self._fd, size, os.SEEK_SET)
 
     def write(self, data: bytes) -> None:
@@ -185,7 +185,7 @@ class SystemFile:
                 raise
 
     def sync(self) -> None:
-        os.fdatasync(self._fd)
+        sync(self._fd, data_only=True)
 
     def close(self) -> None:
         if self._fd >= 0:
@@ -299,7 +299,7 @@ class SystemDisk:
 
     def sync(self, path: Path) -> None:
         with path.open("rb", 0) as file:
-            os.fsync(file.fileno())
+            sync(file.fileno())
 
     def replace(self, path: Path, final: Path) -> None:
         path.replace(final)

@@ -14,6 +14,7 @@ from pathlib import Path
 from threading import Lock
 
 from pybernetes.component.logs import get_logger
+from pybernetes.linux.files import allocate
 
 FILE = "reserve"
 RESERVE_BYTES = 8 << 20
@@ -118,7 +119,7 @@ class Reserve(Space):
             return
         with self._lock:
             try:
-                os.posix_fallocate(self._fd, 0, RESERVE_BYTES)
+                allocate(self._fd, 0, RESERVE_BYTES)
             except OSError:  # a quota, or another program took the space: stay full
                 os.ftruncate(self._fd, self._bytes)
             else:

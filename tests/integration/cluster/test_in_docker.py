@@ -15,12 +15,6 @@ from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archiv
 from tests.support.waiting import until
 
 WITHOUT_LINUX = (sys.executable, "-m", "tests.support.without_linux")
-SITECUSTOMIZE = f"""
-import os, selectors, sys
-selectors.DefaultSelector = selectors.PollSelector
-if sys.orig_argv[1:3] == ["-P", "-m"]:  # the forwarder
-    os.execv(sys.executable, [*{WITHOUT_LINUX}, *sys.orig_argv[3:]])
-"""
 PLUGIN_TEST = "def test_it(pyb_cluster): pass"
 GREET_HOST = "nc host.minikube.internal 8099 -e echo hello"
 BUILD_TIMEOUT_S = 900
@@ -60,7 +54,7 @@ def test_commands_suggest_a_fix_without_linux_and_docker(tmp_path):
         command = (*WITHOUT_LINUX, "pybernetes", *arguments)
         return subprocess.run(command, env=environment, capture_output=True, text=True).stderr
 
-    assert error("up").endswith("run one in Docker with `pybernetes up --in-docker`\n")
+    assert error("up").endswith("run a cluster in Docker with `pybernetes up --in-docker`\n")
     assert "the docker command is not installed. Fix: install" in error("up", "--in-docker")
     assert list(tmp_path.iterdir()) == []
 
@@ -70,7 +64,6 @@ class Host:
 
     def __init__(self, machine):
         self.machine = machine
-        (machine.directory / "sitecustomize.py").write_text(SITECUSTOMIZE)
         self.ca = machine.directory / "ca.pem"
         self.ca.write_text("# the company's CA\n")
         base_image.start_docker(machine)

@@ -16,19 +16,20 @@ from pybernetes.client import connect
 from pybernetes.cluster.in_process import running
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.pytest import Clusters
+from pybernetes.pytest.clusters import DEFAULT_RUNTIME
 
 
 def resource_counts() -> tuple[int, int, int]:
     """Count open file descriptors, threads (except the loop's pool) and tasks."""
     threads = [each for each in threading.enumerate() if not each.name.startswith("uvloop_")]
-    return len(os.listdir("/proc/self/fd")), len(threads), len(asyncio.all_tasks())
+    return len(os.listdir("/dev/fd")), len(threads), len(asyncio.all_tasks())
 
 
 def test_consecutive_clusters_leak_no_descriptors_threads_or_tasks(tmp_path: Path) -> None:
     async def scenario() -> None:
         counts = []
         for number in range(6):
-            initial_spec = ClusterSpec(tmp_path / str(number), runtime="process")
+            initial_spec = ClusterSpec(tmp_path / str(number), runtime=DEFAULT_RUNTIME)
             async with (
                 running(initial_spec, tmp_path / "keys") as spec,
                 connect(spec.kubeconfig) as client,

@@ -276,7 +276,7 @@ def test_a_failed_wait(pyb: Pyb):
     pyb.wait("pod", "none", "create", timeout_s=0.1)
 
 
-@pytest.mark.pybernetes(isolation="cluster")
+@pytest.mark.pybernetes(runtime="process")
 def test_a_dedicated_cluster(pyb: Pyb): ...
 """
 
@@ -286,7 +286,7 @@ def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, mo
     host.
     """
     docker = pytester.path / "docker"
-    docker.write_text(f'#!/bin/sh\nshift 4\nexec {sys.executable} "$@"\n')
+    docker.write_text(f'#!/bin/sh\nshift 4\nexec {sys.executable} -E "$@"\n')
     docker.chmod(0o755)
     monkeypatch.setenv("PATH", str(pytester.path), prepend=os.pathsep)
     monkeypatch.setenv("PYBERNETES_DATA_DIR", str(pyb_cluster.spec.data_dir))
@@ -296,5 +296,5 @@ def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, mo
     command = (sys.executable, "-m", "tests.support.without_linux", "pytest")
     run = pytester.run(*command, "--pyb-kubeconfig=data/kubeconfig")
     run.assert_outcomes(passed=1, failed=1, errors=1)
-    run.stdout.fnmatch_lines(["only Linux can start a cluster*", "Objects, events and logs: *"])
+    run.stdout.fnmatch_lines(["*process* needs Linux*--in-docker*", "Objects, events and logs: *"])
     run.stdout.no_fnmatch_line("*No diagnosis*")

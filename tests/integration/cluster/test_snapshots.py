@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from urllib.request import Request, urlopen
 
+import psutil
 import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, Node, Pod
@@ -356,7 +357,7 @@ def test_a_pool_exits_and_removes_its_files_when_its_parent_is_killed(tmp_path: 
         text=True,
     ) as parent:
         assert Path(parent.stdout.readline().strip()).is_relative_to(tmp_path)
-        (server,) = Path(f"/proc/{parent.pid}/task/{parent.pid}/children").read_text().split()
+        (server,) = psutil.Process(parent.pid).children()
         parent.kill()
     until(lambda: list(tmp_path.iterdir()), [])
-    assert run_dir.wait_gone(int(server), STALL_S)
+    assert run_dir.wait_gone(server.pid, STALL_S)

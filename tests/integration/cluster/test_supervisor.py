@@ -58,12 +58,12 @@ def restarts_of(cluster):
 
 
 def test_frozen_service_is_restarted_but_a_paused_service_is_not(shared):
-    restarts = restarts_of(shared)["proxy"] + 1
+    restarts = restarts_of(shared)["controller"] + 1
     paused = faults.pause(shared.spec, "scheduler")
-    faults.freeze(shared.spec, "proxy")
-    assert "unresponsive" in states_until(shared, "proxy", state="ready", restarts=restarts)
+    faults.freeze(shared.spec, "controller")
+    assert "unresponsive" in states_until(shared, "controller", state="ready", restarts=restarts)
     found = shared.processes()
-    assert found["proxy"]["detail"] == "hung: killed by the supervisor"
+    assert found["controller"]["detail"] == "hung: killed by the supervisor"
     assert (found["scheduler"]["state"], found["scheduler"]["pid"]) == ("paused", paused)
     faults.resume(shared.spec, "scheduler")
     states_until(shared, "scheduler", state="ready", pid=paused)

@@ -11,11 +11,11 @@ import grpc
 import pytest
 
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.linux.files import short_path
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.core.devices.cdi import Edits
 from pybernetes.services.nodeagent.devices.plugin_socket import PluginSocket
-from pybernetes.services.nodeagent.host.inotify import short_path
 from pybernetes.services.nodeagent.runtime.protocol import Rejected, StartError
 from pybernetes.testing.ports import free_network
 from tests.support import builders, pod_bench
@@ -76,6 +76,7 @@ class Gpus(pb_grpc.DevicePluginServicer):
 
 async def register(data_dir: Path, **fields: str) -> None:
     defaults = {"version": "v1beta1", "endpoint": "gpu.sock", "resource_name": GPU}
+    (data_dir / "device-plugins").mkdir(parents=True, exist_ok=True)
     with short_path(data_dir / "device-plugins") as directory:
         async with grpc.aio.insecure_channel(f"unix:{directory}/kubelet.sock") as channel:
             request = pb.RegisterRequest(**defaults | fields)
@@ -86,6 +87,7 @@ async def register(data_dir: Path, **fields: str) -> None:
 async def registered(data_dir: Path) -> AsyncIterator[Gpus]:
     plugin, server = Gpus(), grpc.aio.server()
     pb_grpc.add_DevicePluginServicer_to_server(plugin, server)
+    (data_dir / "device-plugins").mkdir(parents=True, exist_ok=True)
     with short_path(data_dir / "device-plugins") as directory:
         server.add_insecure_port(f"unix:{directory}/gpu.sock")
         await server.start()

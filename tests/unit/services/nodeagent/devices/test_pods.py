@@ -14,6 +14,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc.channel import dial
+from pybernetes.linux.files import short_path
 from pybernetes.rpc.csi.registration_pb2 import PluginInfo
 from pybernetes.rpc.dra import v1_pb2
 from pybernetes.rpc.dra.health_pb2 import UNHEALTHY, DeviceHealth
@@ -23,7 +24,6 @@ from pybernetes.services.nodeagent.core.pods.environment import ConfigError
 from pybernetes.services.nodeagent.devices.drivers import TYPE, Drivers
 from pybernetes.services.nodeagent.devices.pods import PodDevices
 from pybernetes.services.nodeagent.devices.slices import PublishedSlices
-from pybernetes.services.nodeagent.host.inotify import short_path
 from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir
 from pybernetes.testing import dra_driver
 from pybernetes.testing.dra_driver import NameDriver

@@ -13,8 +13,8 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
+from pybernetes.linux.libc import libc
 from pybernetes.services.nodeagent.core.node.settings import Settings
-from pybernetes.services.nodeagent.host import inotify
 from pybernetes.services.nodeagent.node.runtimes import choose
 from pybernetes.services.nodeagent.pods.manager import PodManager
 from pybernetes.services.nodeagent.pods.static import follow_static
@@ -28,7 +28,7 @@ async def test_it_is_read_at_each_attempt_to_watch_it(tmp_path, monkeypatch, dir
     def exhausted(_flags):
         raise OSError(errno.EMFILE, "no inotify instance is left")
 
-    monkeypatch.setattr(inotify.libc, "inotify_init1", exhausted)
+    monkeypatch.setattr(libc, "inotify_init1", exhausted)
     tree = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}}
     tree["spec"] = {"containers": [container("main", "true")]}
     (tmp_path / "web.json").write_text(json.dumps(tree))

@@ -1,0 +1,69 @@
+"""The machine's counters, and this process's share of it. Without /proc, psutil provides them."""
+
+import os
+import sys
+from pathlib import Path
+
+from . import IS_LINUX
+from .files import read_kernel_file
+
+PIDS_MAX_ON_MACOS = 99_999
+"""Source: XNU bsd/sys/proc_internal.h, PID_MAX."""
+
+
+def meminfo() -> str:
+    """Return the memory counters, in the format of /proc/meminfo."""
+    if IS_LINUX:
+        return read_kernel_file(Path("/proc/meminfo"))
+    import psutil
+
+    memory = psutil.virtual_memory()
+    sizes = {"MemTotal": memory.total, "MemFree": memory.free, "MemAvailable": memory.available}
+    return "".join(f"{name}: {size >> 10} kB\n" for name, size in sizes.items())
+
+
+def cpu_stat() -> str:
+    """Return the CPU times and the boot time, in the format of /proc/stat."""
+    if IS_LINUX:
+        return read_kernel_file(Path("/proc/stat"))
+    import psutil
+
+    cpu, per_s = psutil.cpu_times(), os.sysconf("SC_CLK_TCK")
+    ticks = " ".join(f"{each * per_s:.0f}" for each in (cpu.user, cpu.nice, cpu.system, cpu.idle))
+    return f"cpu {ticks} 0\nbtime {psutil.boot_time():.0f}\n"
+
+
+def pid_usage() -> tuple[int, int | None]:
+    """Return the number of pids in use, and their limit; None if the kernel reports none."""
+    if IS_LINUX:
+        used = read_kernel_file(Path("/proc/loadavg")).split()[3].partition("/")[2]
+        try:
+            return int(used), int(read_kernel_file(Path("/proc/sys/kernel/pid_max"))) or None
+        except OSError:  # as in gVisor
+            return int(used), None
+    import psutil
+
+    return len(psutil.pids()), PIDS_MAX_ON_MACOS
+
+
+def mountinfo() -> list[bytes]:
+    """Return the lines of /proc/self/mountinfo; none on macOS, where nothing is ever mounted."""
+    if not IS_LINUX:
+        return []
+    with open("/proc/self/mountinfo", "rb") as file:
+        return file.readlines()
+
+
+def usable_cpus() -> int:
+    """Return the number of CPUs that this process may run on."""
+    if sys.platform == "linux":
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+def has_capabilities(mask: int) -> bool:
+    """Return whether this process has all these Linux capabilities."""
+    if not IS_LINUX:
+        return False
+    effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
+    return int(effective, 16) & mask == mask
