@@ -15,7 +15,9 @@ if [ "$(id -u)" = 0 ]; then
     mkdir -p "$PGDATA" && chown -R postgres "$PGDATA" && chmod 700 "$PGDATA"
     exec /bin/setpriv --reuid=postgres --regid=999 --clear-groups "$0" "$@"
 fi
-[ -s "$PGDATA/PG_VERSION" ] || initdb --no-sync --auth=trust --locale=C
+[ -s "$PGDATA/PG_VERSION" ] || {
+    initdb --no-sync --auth=trust --locale=C && echo host all all all trust >>"$PGDATA/pg_hba.conf"
+}
 exec "$@" -c listen_addresses=*
 """
 

@@ -10,6 +10,7 @@ import re
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.gvisor import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
@@ -76,6 +77,8 @@ def missing_controllers(directory: Path) -> set[str]:
 
 def restriction(*, is_privileged: bool) -> Restriction | None:
     """Return why a cluster that this process starts could not enforce all limits."""
+    if is_gvisor():
+        return host_restrictions.SANDBOX
     if not is_privileged:
         if scope_error := scope_restriction():
             return scope_error

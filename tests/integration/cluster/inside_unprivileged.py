@@ -102,38 +102,48 @@ def test_doctor_is_content(cluster: LocalCluster) -> None:
     assert "sudo" not in report
 
 
-def test_workloads_have_their_volumes_and_ports_across_restarts(cluster, pyb_factory, tmp_path):
-    def sql(host: str, query: str) -> str:
-        return pyb.exec("db-0", "psql", "-h", host, "-Atc", query).strip()
-
-    def wait_for_pods() -> None:
-        pyb.settle(WAIT_S)
-        for name in ("site-0", "site-1", "db-0"):
-            pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
-        pyb.settle(WAIT_S)
-
-    (image := tmp_path / "postgres.tar").write_bytes(debian_images.postgres())
+@pytest.fixture(scope="module")
+def pyb(cluster, pyb_factory, tmp_path_factory):
+    """The namespace with WORKLOADS."""
+    (image := tmp_path_factory.mktemp("image") / "db.tar").write_bytes(debian_images.postgres())
     run(PYBERNETES, "load", image, timeout_s=WAIT_S)
     pyb = pyb_factory.existing(cluster.data_dir / "kubeconfig").in_namespace("default")
     pyb.apply(WORKLOADS)
-    wait_for_pods()
-    sql("db", "create table notes as select 'kept' as text")
+    wait_for_pods(pyb)
+    return pyb
+
+
+def wait_for_pods(pyb) -> None:
+    pyb.settle(WAIT_S)
+    for name in ("site-0", "site-1", "db-0"):
+        pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
+    pyb.settle(WAIT_S)
+
+
+def sql(pyb, host: str, query: str) -> str:
+    return pyb.exec("db-0", "psql", "-h", host, "-Atc", query).strip()
+
+
+def test_pods_have_their_volumes_names_and_ports(pyb) -> None:
+    assert sql(pyb, "db", "select 1") == "1"
     assert pyb.exec("db-0", "wget", "-qO-", "site.default.svc") == "from a ConfigMap"
     assert pyb.exec("db-0", "cat", "/password/text") == "from a Secret"
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
     assert pyb.exec("db-0", "cat", f"{account}/namespace") == "default"
     assert "ready to accept connections" in pyb.logs("db-0")
-    assert {x["reason"] for x in pyb.list("events")} & {"NotIsolated", "FailedListen"} == {
-        "NotIsolated"
-    }
+    reasons = {each["reason"] for each in pyb.list("events")}
+    assert reasons & {"NotIsolated", "FailedListen"} == {"NotIsolated"}
 
-    started = sql("/var/run/postgresql", "select pg_postmaster_start_time()")
+
+def test_pods_and_their_data_survive_restarts(cluster, pyb) -> None:
+    sql(pyb, "db", "create table notes as select 'kept' as text")
+    started = sql(pyb, "/var/run/postgresql", "select pg_postmaster_start_time()")
     cluster.kill("node-1", signal.SIGKILL)
     run(PYBERNETES, "up", timeout_s=WAIT_S)
-    assert sql("127.0.0.1", "select pg_postmaster_start_time()") == started
+    assert sql(pyb, "127.0.0.1", "select pg_postmaster_start_time()") == started
 
     run(PYBERNETES, "down", timeout_s=WAIT_S)
     run(PYBERNETES, "up", timeout_s=WAIT_S)
-    wait_for_pods()
+    wait_for_pods(pyb)
     assert "was shut down at" in pyb.logs("db-0")
-    assert sql("db", "select text from notes") == "kept"
+    assert sql(pyb, "db", "select text from notes") == "kept"
