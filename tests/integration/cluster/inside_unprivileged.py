@@ -147,3 +147,16 @@ def test_pods_and_their_data_survive_restarts(cluster, pyb) -> None:
     wait_for_pods(pyb)
     assert "was shut down at" in pyb.logs("db-0")
     assert sql(pyb, "db", "select text from notes") == "kept"
+
+
+def test_a_pod_on_the_hosts_files_has_its_volume(pyb_factory) -> None:
+    mounts = [{"name": "page", "mountPath": "/srv/no/such/directory"}]
+    main = {"name": "main", "image": "none", "command": ["sleep", "900"], "volumeMounts": mounts}
+    spec = {"containers": [main], "volumes": [{"name": "page", "configMap": {"name": "page"}}]}
+    with pyb_factory(nodes=1) as cluster:
+        pyb = cluster.namespace()
+        pyb.apply(WORKLOADS.partition("---")[0])
+        pyb.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec})
+        pyb.wait("pod", "a", "Ready", timeout_s=WAIT_S)
+        assert pyb.exec("a", "cat", "/srv/no/such/directory/index.html") == "from a ConfigMap"
+    assert not Path("/srv/no").exists()

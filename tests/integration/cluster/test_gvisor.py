@@ -22,6 +22,10 @@ pytestmark = [pytest.mark.needs("runsc", "kubectl"), pytest.mark.timeout(TIMEOUT
     ids=["a user, on the host's files", "root, on images"],
 )
 def test_a_users_suite_passes(suite: str, as_root: bool, count: int) -> None:
-    command = (*inner_pytest(Path(__file__).with_name(suite)), "-k", "not survive")  # too slow
+    command = (
+        *inner_pytest(Path(__file__).with_name(suite)),
+        "-k",
+        "not survive and not hosts_files",
+    )  # too slow
     output = in_gvisor(*command, as_root=as_root, timeout_s=TIMEOUT_S)
     assert output.splitlines()[-1].startswith(f"{count} passed")

@@ -74,7 +74,7 @@ def status(found):
 def test_the_quick_start_and_workloads_run_in_a_default_docker_container(options):
     command = inner_pytest(Path(__file__).with_name("inside_unprivileged.py"))
     assert (
-        in_docker(*command, options=options, timeout_s=600).splitlines()[-1].startswith("3 passed")
+        in_docker(*command, options=options, timeout_s=600).splitlines()[-1].startswith("4 passed")
     )
 
 
