@@ -1,0 +1,111 @@
+"""What real programs need from the tracer, each reduced to a few calls."""
+
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from pybernetes.services.nodeagent.runtime.process.shim.traced import layers, tracer
+from tests.support.local_cluster import run
+
+DRIVER = f"""
+import ctypes, json, os, pathlib, shutil, signal, socket, struct, subprocess, sys, threading
+from {tracer.__package__} import tracer
+tracer.enter(json.loads(sys.argv[1]), os.getpid())
+os.chdir("/")
+exec(sys.argv[2], globals())
+"""
+
+
+class Container:
+    """An image with the file /etc/file, and with the host's programs."""
+
+    def __init__(self, directory: Path) -> None:
+        self.file = directory / "layer/etc/file"
+        self.file.parent.mkdir(parents=True)
+        self.file.write_text("image")
+        (scratch := directory / "scratch").mkdir()
+        layers.assemble([f"{directory}/layer"], str(scratch))
+        shared = filter(os.path.exists, ("/usr", "/bin", "/lib", "/lib64"))
+        self.mounts = [{"source": x, "target": x, "read_only": True} for x in shared]
+        self._spec = {
+            **dict.fromkeys(
+                ("etc", "shm", "working_dir", "read_only_root", "pod_ip", "high_ports")
+            ),
+            **{"scratch": str(scratch), "layers": [f"{directory}/layer"], "mounts": self.mounts},
+            **{"files": {}, "ports": f"{directory}/ports", "hostname": "web"},
+        }
+
+    def run(self, code: str) -> str:
+        """Return the output of Python code."""
+        return run(sys.executable, "-uc", DRIVER, json.dumps(self._spec), code).strip()
+
+
+@pytest.fixture
+def container(tmp_path: Path) -> Container:
+    return Container(tmp_path)
+
+
+def test_a_descriptor_changes_only_the_containers_copy(container: Container) -> None:
+    before = container.file.stat()
+    code = """
+file = os.open("/etc/file", os.O_RDONLY)
+os.fchmod(file, 0o600); os.utime(file, (7, 7)); os.fchmod(file, 0o700)
+found = os.stat("/etc/file"); print(oct(found.st_mode), found.st_mtime)
+"""
+    assert container.run(code) == "0o100700 7.0"
+    after = container.file.stat()
+    assert (after.st_mode, after.st_mtime_ns) == (before.st_mode, before.st_mtime_ns)
+
+
+def test_new_files_in_dev_are_not_the_hosts(container: Container, tmp_path: Path) -> None:
+    names = [f"/dev/{x}{tmp_path.name}" for x in ("", "shm/")]
+    code = f"print([open(x, 'w').write('ab') for x in {names}], file=open('/dev/stdout', 'a'))"
+    assert container.run(code) == "[2, 2]"
+    assert [*filter(os.path.exists, names)] == []
+
+
+def test_a_sub_path_outlasts_its_config_maps_update(container: Container, tmp_path: Path) -> None:
+    (version := tmp_path / "..2026_01_01").mkdir()
+    (version / "key").write_text("first")
+    container.mounts.append({"source": f"{version}/key", "target": "/key", "read_only": True})
+    assert container.run("print(open('/key').read())") == "first"
+    shutil.rmtree(version)
+    assert container.run("print(open('/key').read())") == "first"
+
+
+PROGRAMS = {
+    "setpriv": (
+        "ctypes.CDLL(None).prctl(8, 1, 0, 0, 0); os.setuid(5); os.setgid(6); os.setgroups([7])\n"
+        "print(os.getuid(), os.getgid(), os.getgroups())",
+        "5 6 [7]",
+    ),
+    "chroot to /": ("print(os.chroot('/'))", "None"),
+    "namespaces": ("print(os.path.exists('/proc/self/ns/net'))", "True"),
+    "name of a socket": (
+        "(s := socket.socket(socket.AF_UNIX)).bind('/etc/s'); print(s.getsockname())",
+        "/etc/s",
+    ),
+    "replaced program": (
+        "for x in ('true', 'false'): print(subprocess.call(shutil.copy2(f'/bin/{x}', '/x')))",
+        "0\n1",
+    ),
+    "vfork from new threads": (
+        "def size():\n"
+        "    for _ in range(20):\n"
+        "        (t := threading.Thread(target=os.system, args=[':'])).start(); t.join()\n"
+        "        while len(os.listdir('/proc/self/task')) > 1: pass\n"
+        "    return int(open('/proc/self/statm').read().split()[5])\n"
+        "first = size(); print(size() - first < 20)",
+        "True",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_a_program_gets_the_kernels_answer(container: Container, name: str) -> None:
+    code, output = PROGRAMS[name]
+    assert container.run(code) == output
