@@ -2,19 +2,22 @@
 
 import json
 import os
+import select
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from pybernetes.linux.pids import exit_descriptor
 from pybernetes.services.nodeagent.runtime.process.shim.traced import layers, tracer
 from tests.support.local_cluster import run
 
 DRIVER = f"""
 import ctypes, json, os, pathlib, shutil, signal, socket, struct, subprocess, sys, threading
 from {tracer.__package__} import tracer
-tracer.enter(json.loads(sys.argv[1]), os.getpid())
+tracer.enter(json.loads(sys.argv[1]), int(sys.argv[3]) or os.getpid())
 os.chdir("/")
 exec(sys.argv[2], globals())
 """
@@ -39,9 +42,11 @@ class Container:
             **{"files": {}, "ports": f"{directory}/ports", "hostname": "web"},
         }
 
-    def run(self, code: str) -> str:
-        """Return the output of Python code."""
-        return run(sys.executable, "-uc", DRIVER, json.dumps(self._spec), code).strip()
+    def run(self, code: str, container_pid: int = 0) -> str:
+        """Return the output of Python code; with a PID, it runs like `kubectl exec`."""
+        return run(
+            sys.executable, "-uc", DRIVER, json.dumps(self._spec), code, str(container_pid)
+        ).strip()
 
 
 @pytest.fixture
@@ -109,3 +114,26 @@ PROGRAMS = {
 def test_a_program_gets_the_kernels_answer(container: Container, name: str) -> None:
     code, output = PROGRAMS[name]
     assert container.run(code) == output
+
+
+def test_a_process_has_the_name_by_which_it_was_started(container: Container) -> None:
+    code = "os.symlink('/bin/cat', '/other'); os.execv('/other', ['cat', '/proc/self/comm'])"
+    assert container.run(code) == "other"
+
+
+def test_a_peer_has_its_user_in_the_container(container: Container) -> None:
+    code = """
+os.setgid(6); os.setuid(5)
+ids = socket.socketpair()[0].getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+print(struct.unpack("4xII", ids))
+"""
+    assert container.run(code) == "(5, 6)"
+
+
+def test_a_commands_background_process_runs_until_the_container_exits(container: Container) -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as first:
+        code = "os.system('/bin/sleep 1000 >/dev/null 2>&1 & echo $!')"
+        exited = exit_descriptor(int(container.run(code, first.pid)))
+        assert select.select([exited], [], [], 0)[0] == []
+    assert select.select([exited], [], [], 60)[0] == [exited]
+    os.close(exited)

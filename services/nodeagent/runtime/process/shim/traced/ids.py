@@ -8,7 +8,9 @@ import errno
 import struct
 from collections.abc import Callable
 from functools import partial
+from socket import SOL_SOCKET
 
+from .paths import OWN_UID
 from .thread import Action, Ids, Rewrite, Thread, as_int
 
 UNCHANGED = ID_MASK = 0xFFFFFFFF
@@ -16,6 +18,7 @@ ID_BYTES, GROUPS_MAX = 4, 65536
 NAME_BYTES = 65
 """The size of each field of struct utsname; the second is the hostname."""
 PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_CAPBSET_DROP, PR_SET_SECUREBITS = 4, 8, 24, 28
+CREDENTIALS = struct.Struct("iII")
 
 
 def _change(kind: str, count: int, thread: Thread) -> Action:
@@ -67,6 +70,20 @@ def _prctl(thread: Thread) -> Action:
     return 0 if option in (PR_SET_DUMPABLE, PR_CAPBSET_DROP, PR_SET_SECUREBITS) else None
 
 
+def _peer_credentials(thread: Thread) -> Action:
+    """Report the user of a socket's peer; that of another tracer is shown as the caller's."""
+
+    def show_user(result: int) -> int:
+        if result == 0:
+            pid, uid, _ = CREDENTIALS.unpack(thread.read(thread.arguments[3], CREDENTIALS.size))
+            if uid == OWN_UID:
+                peer = thread.all.get(pid, thread)
+                thread.write(thread.arguments[3], CREDENTIALS.pack(pid, peer.uids[1], peer.gids[1]))
+        return result
+
+    return Rewrite({}, show_user) if as_int(thread.arguments[1]) == SOL_SOCKET else None
+
+
 def uname(hostname: bytes, thread: Thread) -> Action:
     """Report the pod's hostname."""
 
@@ -93,6 +110,7 @@ HANDLERS: dict[str, Callable[[Thread], Action]] = {
     "getgroups": _getgroups,
     "getresgid": partial(_get_all, "gids"),
     "getresuid": partial(_get_all, "uids"),
+    "getsockopt": _peer_credentials,
     "prctl": _prctl,
     "setgroups": _setgroups,
     **{

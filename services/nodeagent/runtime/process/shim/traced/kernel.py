@@ -8,6 +8,7 @@ import errno
 import os
 import struct
 from collections.abc import Iterable
+from socket import SO_PEERCRED
 from typing import NamedTuple
 
 X86_64 = """
@@ -38,7 +39,7 @@ MISSING = ("clone3", "execveat", "io_uring_setup", "name_to_handle_at", "openat2
 """Calls that fail as on an older kernel, for which programs have a fallback. So do newer ones."""
 LOAD, IF_EQUAL, IF_GREATER, RETURN = 0x20, 0x15, 0x25, 0x06
 ALLOW, TRACE, FAIL = 0x7FFF0000, 0x7FF00000, 0x00050000 | errno.ENOSYS
-NUMBER_AT, ARCHITECTURE_AT, SIXTH_ARGUMENT_AT = 0, 4, 56
+NUMBER_AT, ARCHITECTURE_AT, THIRD_ARGUMENT_AT, SIXTH_ARGUMENT_AT = 0, 4, 32, 56
 """Offsets in struct seccomp_data."""
 
 
@@ -83,5 +84,12 @@ def seccomp_filter(traced: Iterable[int]) -> bytes:
         action = [(RETURN, 0, 0, TRACE)]
         if number in (CPU.numbers["sendto"], CPU.numbers["recvfrom"]):  # not as `send` and `recv`
             action = [(LOAD, 0, 0, SIXTH_ARGUMENT_AT), (IF_EQUAL, 0, 1, 0), allow, *action]
+        if number == CPU.numbers["getsockopt"]:
+            action = [
+                (LOAD, 0, 0, THIRD_ARGUMENT_AT),
+                (IF_EQUAL, 1, 0, SO_PEERCRED),
+                allow,
+                *action,
+            ]
         steps += [(IF_EQUAL, 0, len(action), number), *action]
     return b"".join(struct.pack("HBBI", *each) for each in (*steps, allow))

@@ -9,6 +9,7 @@ import errno
 import os
 import stat
 import struct
+from contextlib import suppress
 
 from .paths import absolute
 from .root import Root
@@ -27,14 +28,14 @@ OFFSET_AT, SIZE_AT, PT_INTERP = 8, 32, 3
 
 def execve(root: Root, thread: Thread) -> Action:
     """Return the call that starts the program with the container's interpreters."""
-    name = thread.read_path(thread.arguments[0])
+    name = first = thread.read_path(thread.arguments[0])
     before: list[int | bytes] = []
     for _ in range(SCRIPTS_MAX):
         path = root.resolve(absolute(root, thread, name), thread.pid)
         with open(_executable(root, path), "rb") as file:
             head = file.read(HEAD_BYTES)
         if not head.startswith(b"#!"):
-            program = _with_interpreter(root, thread, path, head)
+            program = _named(root, _with_interpreter(root, thread, path, head), first)
             if not before:
                 return Rewrite({0: program})
             rest = thread.read_pointers(thread.arguments[1])[1:]
@@ -45,6 +46,16 @@ def execve(root: Root, thread: Thread) -> Action:
         before = [interpreter, *filter(None, [argument.lstrip(b" ")]), name, *before[1:]]
         name = interpreter
     raise failure(errno.ELOOP)
+
+
+def _named(root: Root, program: bytes, given: bytes) -> bytes:
+    """Return a path to the program that ends like the given one, which names the process."""
+    if (name := os.path.basename(given)) == os.path.basename(program):
+        return program
+    os.makedirs(directory := b"%s-%x" % (root.programs, abs(hash(program))), exist_ok=True)
+    with suppress(FileExistsError):
+        os.symlink(program, directory + b"/" + name)
+    return directory + b"/" + name
 
 
 def _executable(root: Root, path: bytes) -> bytes:

@@ -62,6 +62,9 @@ class Thread:
         self.groups: bytes = parent.groups if parent else b""
         self.keeps_capabilities = False
         """Whether it may still change its IDs after it has left root's, as `setpriv` does."""
+        self.all: dict[int, Thread] = parent.all if parent else {}
+        """The tracer's threads, to which a new one adds itself."""
+        self.all[tid] = self
         self.scratch = (0, 0)
         """The address and size of the thread's memory for changed arguments."""
         self.unused_scratch: list[tuple[int, int]] = []

@@ -3,13 +3,17 @@
 A thread stops at a call (`_on_call`), and if that was rewritten, again at its return
 (`_on_return`). Changed arguments need memory in the thread: the tracer turns its first such call
 into mmap, and then lets it repeat the call. The tracer passes signals on to the first process and
-exits with it, and the kernel then kills the others. Source: ptrace(2), seccomp(2).
+exits with it, and the kernel then kills the others. Each `kubectl exec` has a tracer of its own,
+which stays for the command's background processes until the container exits.
+Source: ptrace(2), seccomp(2).
 """
 
+import _thread
 import ctypes
 import errno
 import gc
 import os
+import select
 import signal
 import sys
 from collections.abc import Callable
@@ -18,7 +22,7 @@ from functools import partial
 from typing import NoReturn
 
 from .. import confine
-from ..system import StartError, call, libc
+from ..system import StartError, call, exit_descriptor, libc
 from ..types import Spec
 from . import ids, kernel, paths, programs
 from .kernel import CPU
@@ -75,12 +79,20 @@ def enter(spec: Spec, container_pid: int) -> None:
         handlers["recvmsg"] = partial(sockets.receive, True)
     # The tracer and its tracees may inspect each other only with the same capabilities.
     confine.drop_now(spec.get("capabilities", ()))
-    _become_tracee({CPU.numbers[x]: handlers[x] for x in handlers.keys() & CPU.numbers})
+    numbered = {CPU.numbers[x]: handlers[x] for x in handlers.keys() & CPU.numbers}
+    _become_tracee(numbered, None if container_pid == os.getpid() else container_pid)
     sys.meta_path.clear()  # from here on an import would run the image's code
     os.setsid()
 
 
-def _become_tracee(handlers: dict[int, Callable[[Thread], Action]]) -> None:
+def _become_tracee(
+    handlers: dict[int, Callable[[Thread], Action]], container_pid: int | None = None
+) -> None:
+    if container_pid:  # the process that the shim waits for must exit before the tracer
+        code, report = os.pipe()
+        if os.fork():
+            os.close(report)
+            os._exit(ord(os.read(code, 1) or bytes([128 + signal.SIGKILL])))
     is_traced, has_seized = os.pipe()
     if pid := os.fork():
         try:
@@ -88,7 +100,9 @@ def _become_tracee(handlers: dict[int, Callable[[Thread], Action]]) -> None:
         except OSError as error:
             os.kill(pid, signal.SIGKILL)
             raise StartError(f"ptrace: {error.strerror}") from error
-        _trace(pid, Tracer(pid, handlers))
+        if container_pid:
+            os.dup2(report, 1)
+        _trace(pid, Tracer(pid, handlers), container_pid)
     os.close(has_seized)
     os.read(is_traced, 1)  # returns when the tracer has closed its descriptors
     os.close(is_traced)
@@ -96,7 +110,7 @@ def _become_tracee(handlers: dict[int, Callable[[Thread], Action]]) -> None:
     confine.load_program(kernel.seccomp_filter(handlers))
 
 
-def _trace(pid: int, tracer: "Tracer") -> NoReturn:
+def _trace(pid: int, tracer: "Tracer", container_pid: int | None) -> NoReturn:
     def pass_on(number: int, _frame: object) -> None:
         with suppress(ProcessLookupError):
             os.kill(pid, number)
@@ -112,11 +126,24 @@ def _trace(pid: int, tracer: "Tracer") -> NoReturn:
     gc.enable()
     code = 1
     try:
+        if container_pid:
+            _thread.start_new_thread(_exit_at, (exit_descriptor(container_pid),))
         code = tracer.run()
+        if container_pid:
+            os.write(1, bytes([code]))
+            os.closerange(0, 3)
+            with suppress(ChildProcessError):  # no thread is left
+                while True:
+                    tracer.run()
     except Exception as error:  # a bug; its traceback goes to the container's log
         sys.excepthook(type(error), error, error.__traceback__)
     finally:
         os._exit(code)
+
+
+def _exit_at(descriptor: int) -> None:
+    select.select([descriptor], [], [])
+    os._exit(1)
 
 
 class Tracer:
@@ -125,7 +152,7 @@ class Tracer:
     def __init__(self, first: int, handlers: dict[int, Callable[[Thread], Action]]) -> None:
         self._first = first
         self._handlers = handlers
-        self._threads = {first: Thread(first)}
+        self._threads = Thread(first).all
         self._unknown: set[int] = set()
         """New threads that stopped before their parent reported them."""
         self._stops_at_entry: bool | None = None
@@ -167,13 +194,12 @@ class Tracer:
         elif event == EXEC:  # whichever thread called it, it now has the process's ID
             former = self._threads.get(_message(thread), thread)
             self._forget(former.tid)
-            thread = self._threads[thread.tid] = Thread(thread.tid, former)
+            thread = Thread(thread.tid, former)
         is_signal = not event and number != SYSCALL_STOP
         ptrace(SYSCALL if thread.rewrite else CONT, thread.tid, 0, number * is_signal)
 
     def _on_child(self, parent: Thread, tid: int, *, is_vfork: bool) -> None:
-        child = self._threads[tid] = Thread(tid, parent)
-        flags = CLONE_VM * is_vfork
+        child, flags = Thread(tid, parent), CLONE_VM * is_vfork
         with suppress(ProcessLookupError):
             flags = parent.arguments[0] if parent.load_call() == CPU.numbers["clone"] else flags
         child.pid = parent.pid if flags & CLONE_THREAD else tid
