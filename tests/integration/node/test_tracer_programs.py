@@ -132,8 +132,9 @@ print(struct.unpack("4xII", ids))
 
 def test_a_commands_background_process_runs_until_the_container_exits(container: Container) -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as first:
-        code = "os.system('/bin/sleep 1000 >/dev/null 2>&1 & echo $!')"
-        exited = exit_descriptor(int(container.run(code, first.pid)))
-        assert select.select([exited], [], [], 0)[0] == []
+        script = "mkfifo /in /out; while :; do cat /in >/out; done >/dev/null 2>&1 & echo $!"
+        exited = exit_descriptor(int(container.run(f"os.system({script!r})", first.pid)))
+        code = "out = open('/out'); pathlib.Path('/in').write_text('hi'); print(out.read(2))"
+        assert container.run(code) == "hi"
     assert select.select([exited], [], [], 60)[0] == [exited]
     os.close(exited)
