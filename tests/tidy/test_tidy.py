@@ -45,6 +45,7 @@ CATCH_ALL_ALLOWED = {
     "services/nodeagent/boundaries.py": "one sync, probe, hook or session, or one of the loops",
     "services/nodeagent/simulated/workers.py": "one node's sync, or one pod's",
     "services/nodeagent/runtime/process/shim/container.py": "a forked process's outermost frame",
+    "services/nodeagent/runtime/process/shim/traced/tracer.py": "the tracer's outermost frame",
     "services/nodeagent/runtime/process/shim/server.py": "a forked process's outermost frame",
     "services/nodeagent/images/unpack.py": "a process: the error goes to its parent",
     "services/apiserver/http/server.py": "the HTTP boundary",

@@ -22,10 +22,7 @@ pytestmark = [pytest.mark.needs("runsc", "kubectl"), pytest.mark.timeout(TIMEOUT
     ids=["a user, on the host's files", "root, on images"],
 )
 def test_a_users_suite_passes(suite: str, as_root: bool, count: int) -> None:
-    command = (
-        *inner_pytest(Path(__file__).with_name(suite)),
-        "-k",
-        "not survive and not hosts_files",
-    )  # too slow
+    selection = "not survive and not hosts_files"  # the other suite has restarts and such pods
+    command = (*inner_pytest(Path(__file__).with_name(suite)), "-k", selection)
     output = in_gvisor(*command, as_root=as_root, timeout_s=TIMEOUT_S)
     assert output.splitlines()[-1].startswith(f"{count} passed")

@@ -255,7 +255,7 @@ class ProcessRuntime(ContainerRuntime):
                 spec["volume_layers"] = [str(each) for each in layers if each.exists()]
             if spec["mode"] != "plain":
                 await owners.adapt(spec, config.mounts, self._images.store, locks)
-            if spec["traced"]:
+            if spec.get("traced"):
                 emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
             if spec["mode"] == "user":
                 for reason, text in rootless.limitations(sandbox, config):
@@ -276,7 +276,7 @@ class ProcessRuntime(ContainerRuntime):
             for old in files.outdated_runs(config.name, config.attempt):
                 await in_thread(remove, old.path)  # its writable layer may be large
             run = files.new_run(config.name, config.attempt, spec)
-            if spec["traced"] and image is not None:
+            if spec.get("traced") and image is not None:
                 await self._assemble(run, spec["layers"])
             await finish(self._start(uid, run))
         if text := self._groups.not_enforced(group, config.limits):

@@ -32,21 +32,17 @@ def spec_of(
     restriction: Restriction | None,
     tracing: dict[str, Any] | None = None,
 ) -> dict[str, Any]:
-    """Return the spec without its cgroup fields. Raises StartError if unsupported.
-
-    `tracing` has the fields for a tracer, if one is allowed and namespaces are not.
-    """
+    """Return the spec without its cgroup fields. Raises StartError if unsupported."""
     if not config.command and image is None:
         raise StartError(
             "CreateContainerError",
             "this node runs containers on the host's file system, so no image provides a command:"
             f" set `command` of container {config.name}, or use images: {USE_FULL}",
         )
-    has_network = not node.node_ip.startswith("127.")
-    own_root = image is not None or bool(sandbox["netns"])  # for the cluster's resolv.conf
-    own_root |= bool(tracing and tracing["pod_ip"])
     mode = "root"
-    if not has_network:
+    if node.node_ip.startswith("127."):
+        has_network = sandbox["netns"] or (tracing and tracing["pod_ip"])
+        own_root = bool(image or has_network)  # for the cluster's resolv.conf
         mode = rootless_mode(config, restriction, has_own_root=own_root, can_trace=bool(tracing))
     if mode == "user" and sandbox.get("host_pid"):
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
@@ -58,8 +54,7 @@ def spec_of(
     env = {**_environment(mode, sandbox, config), **config.env}
     return {
         "mode": "plain" if mode == "traced" else mode,
-        "traced": mode == "traced",
-        **(tracing or {}),
+        **({"traced": True, **tracing} if tracing and mode == "traced" else {}),
         "image": config.image,
         "argv": [*config.command, *config.args],
         "env": env,
