@@ -117,22 +117,18 @@ def on_ubuntu(vm, script):
     return vm.user(f"export -f eventually; aa-exec -p ubuntu -- bash -ec {shlex.quote(script)}")
 
 
-def test_demo_runs_under_apparmor_and_why_command_reports_the_restriction(vm):
+def test_the_demo_and_images_run_under_apparmor_and_report_the_restriction(vm):
     vm.user("pybernetes down --purge")  # after a failed test
     vm.root(f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}")
     on_ubuntu(vm, "unshare --user true; if unshare -Ur true; then exit 1; fi")
     output = on_ubuntu(
         vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes"
     )
-    assert f"an image or a volume wait, because {APPARMOR}" in output
-    assert f"would lose its entries, because {APPARMOR}" in output
-    assert str(APPARMOR) in on_ubuntu(vm, f"{LOAD} || true")
-    why_output = on_ubuntu(
-        vm,
-        """kubectl delete deployment,statefulset --all; kubectl run web --image busybox
-        eventually sh -c 'pybernetes why pod/web | grep -B9 sysctl'""",
-    )
-    assert f"On the node's host: {APPARMOR.fix}" in why_output
+    assert f"or cluster DNS), because {APPARMOR}" in output
+    assert "its successor has kept all entries" in output
+    pod = start("web", "sleep 9999")
+    events = on_ubuntu(vm, f"pybernetes down --purge; {UP} --full; {LOAD}; {pod} kubectl events")
+    assert f"without isolation or limits, because {APPARMOR}" in events
 
 
 def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):

@@ -30,10 +30,10 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     """Yield the checks for a cluster of this user, or for a new one."""
     namespaces = host_isolation.namespace_restriction()
     yield _namespaces(namespaces, is_up=is_up)
-    if not (is_privileged := preflight.is_privileged()) and not namespaces:
+    is_confined = namespaces in (UNPRIVILEGED_CONTAINER, SANDBOX)  # where sudo changes nothing
+    if not (is_privileged := preflight.is_privileged()) and not is_confined:
         ids = host_isolation.user_id_restriction(spec)
         yield check("user-ids", ids, "images can switch users", WARNING)
-    is_confined = namespaces in (UNPRIVILEGED_CONTAINER, SANDBOX)  # where sudo changes nothing
     if (cgroups := host_isolation.cgroup_restriction()) and namespaces and is_confined:
         cgroups = Restriction("resource limits are not enforced", namespaces.fix)
     yield check("cgroups", cgroups, "limits are enforced", WARNING)

@@ -83,7 +83,7 @@ def test_doctor_without_a_cluster_suggests_a_fix_for_each_restriction(home):
     unshare, drop_capabilities = NO_USER_NAMESPACES[:3], NO_USER_NAMESPACES[3:]
     restricted = (*unshare, "--mount", "sh", "-c", limits, "sh", *drop_capabilities)
     found = checks(run(*as_non_root(), *restricted, PYBERNETES, "doctor", "--json"))
-    assert list(failed(found)) == ["namespaces"]
+    assert (failed(found), found["namespaces"]["status"]) == ({}, "warning")
     assert "user.max_user_namespaces=" in found["namespaces"]["fix"]
     assert "fs.inotify.max_user_instances=" in found["inotify"]["fix"]
     assert found["policies"]["fix"] == "sudo modprobe br_netfilter"
