@@ -65,9 +65,8 @@ def checks(
 def _from_pod(
     spec: ClusterSpec, more: Mapping[str, tuple[str, int]], host_fix: str
 ) -> Iterator[Check]:
-    has_dns = spec.privileged or (
-        spec.has_rootless_network and (not failure(spec.run) or is_traced())
-    )
+    has_network = spec.has_rootless_network and (not failure(spec.run) or is_traced())
+    has_dns = spec.privileged or has_network
     try:
         errors = asyncio.run(run_probes(spec, more, has_dns=has_dns))
     except PodError as error:

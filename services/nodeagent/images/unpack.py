@@ -222,8 +222,7 @@ class Layer:
                 return
             was_hidden = path in self._whiteouts or (stat.S_ISCHR(old.st_mode) and not old.st_rdev)
             self._whiteouts.discard(path)
-            if not stat.S_ISREG(old.st_mode):
-                self._parents.clear()
+            self._parents.clear()  # one may lead through this path, which can become a symlink
             if stat.S_ISDIR(old.st_mode):
                 rmtree(path)
                 self._times = {x: self._times[x] for x in filter(os.path.lexists, self._times)}

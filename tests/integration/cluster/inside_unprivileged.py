@@ -81,9 +81,11 @@ spec:
 def cluster(tmp_path_factory: pytest.TempPathFactory):
     """The cluster of the README's quick start, which has run until before `down`."""
     image = tmp_path_factory.mktemp("image") / "whoami.tar"
-    files = layer(Entry("www/index.html", b"from the image"))
+    lower = layer(*map(Entry, ("files/gone", "files/kept", "www/gone")))
+    marks = map(Entry, ("files/.wh.gone", "www/.wh..wh..opq"))
+    upper = layer(*marks, Entry("www/index.html", b"from the image"))
     server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
-    image.write_bytes(archive("traefik/whoami:latest", busybox(), files, Cmd=server))
+    image.write_bytes(archive("traefik/whoami:latest", busybox(), lower, upper, Cmd=server))
     up, *middle, down = (x.command for x in steps((ROOT / "README.md").read_text(), "quick start"))
     try:
         script = "\n".join([up, f"pybernetes load {image}", *middle])
@@ -130,6 +132,8 @@ def test_pods_have_their_volumes_names_and_ports(pyb) -> None:
     assert pyb.exec("db-0", "cat", "/password/text") == "from a Secret"
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
     assert pyb.exec("db-0", "cat", f"{account}/namespace") == "default"
+    listing = pyb.kubectl("exec", "deployment/web", "--", "ls", "-A", "/files", "/www")
+    assert listing.split() == ["/files:", "kept", "/www:", "index.html"]
     assert "ready to accept connections" in pyb.logs("db-0")
     reasons = {each["reason"] for each in pyb.list("events")}
     assert reasons & {"NotIsolated", "FailedListen"} == {"NotIsolated"}
