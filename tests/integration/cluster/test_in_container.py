@@ -126,6 +126,14 @@ def test_without_namespaces_and_ptrace_pods_run_or_report_the_fix(pyb_factory, t
         assert "a pod can reach a Service" in pybernetes("doctor")
         pybernetes("down")
         assert "Warning: No pod can start" in pybernetes("up", "--full", f"--owner={os.getpid()}")
+        with pyb_factory.existing(tmp_path / "data/kubeconfig") as cluster:
+            pyb = cluster.namespace()
+            pyb.apply(pod("a", {"image": "app:1"}))
+            pyb.wait("pod", "a", lambda x: "namespaces" in str(status(x)), timeout_s=WAIT_S)
+            pyb.delete("pod", "a")
+            pyb.settle()
+            (shared,) = (x for x in pyb.list("events") if x["reason"] == "SharedHostNetwork")
+            assert shared["message"].endswith(f"Cause: {UNPRIVILEGED_CONTAINER}")
     finally:
         pybernetes("down", "--purge")
 

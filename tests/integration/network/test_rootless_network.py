@@ -330,12 +330,12 @@ def test_missing_user_namespaces_are_reported_in_an_event(rootless: Rootless) ->
     cause = str(NAMESPACE_LIMIT)
     rootless.wrapper = NO_USER_NAMESPACES
     assert cause in rootless.run("up", f"--owner={os.getpid()}")
-    for name in "ab":  # these pods cannot listen on port 80 on the host network
+    for name in "ab":
         rootless.pyb.delete("pod", name)
     pod = web("shared")
     pod["spec"]["containers"] = [{"name": "sleep", "image": "busybox", "command": ["sleep", "900"]}]
     rootless.pyb.apply(pod)
     rootless.pyb.wait("pod", "shared", "Ready", timeout_s=WAIT_S)
     rootless.pyb.settle()
-    events = [each for each in rootless.pyb.list("events") if each["reason"] == "SharedHostNetwork"]
-    assert {each["message"].partition(". Cause: ")[2] for each in events} == {cause}
+    events = [each for each in rootless.pyb.list("events") if each["reason"] == "NotIsolated"]
+    assert {each["message"].partition(", because ")[2] for each in events} == {cause}
