@@ -123,6 +123,8 @@ def test_without_namespaces_and_ptrace_pods_run_or_report_the_fix(pyb_factory, t
             pyb.settle()
             messages = {each["message"] for each in pyb.list("events")}
             assert f"memory limits are not enforced: {CGROUPS_READ_ONLY}" in messages
+            for name in ("user", "root"):  # with --full, these would not settle either
+                pyb.delete("pod", name)
         assert "a pod can reach a Service" in pybernetes("doctor")
         pybernetes("down")
         assert "Warning: No pod can start" in pybernetes("up", "--full", f"--owner={os.getpid()}")
