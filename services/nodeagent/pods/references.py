@@ -60,7 +60,8 @@ class ReferenceReader:
         """
         if not (self._services.synced.is_set() or is_static(pod)):
             try:  # or the container would lack KUBERNETES_SERVICE_HOST
-                await asyncio.wait_for(self._services.synced.wait(), SERVICES_WAIT_S)
+                async with asyncio.timeout(SERVICES_WAIT_S):
+                    await self._services.synced.wait()
             except TimeoutError:
                 raise Unavailable("the Services have not been listed yet") from None
         maps, secrets = referenced_names(pod)

@@ -79,7 +79,8 @@ class Usages:
                 return None
             informer = self._context.caches.of_resource(discovered.resource)
         try:
-            await asyncio.wait_for(informer.synced.wait(), SYNC_S)
+            async with asyncio.timeout(SYNC_S):  # Python 3.11's wait_for can lose a cancellation
+                await informer.synced.wait()
         except TimeoutError:
             raise errors.Timeout(f"the {informer.name} cannot list its objects") from None
         if informer.is_dropped:
