@@ -26,7 +26,7 @@ root = "{root}/root"
 state = "{root}/state"
 disabled_plugins = ["io.containerd.internal.v1.opt"]
 [grpc]
-address = "{root}/containerd.sock"
+address = "{root}/c.sock"
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "{pause}"
 restrict_oom_score_adj = true
@@ -49,7 +49,7 @@ class LocalContainerd:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._socket = directory / "containerd.sock"
+        self._socket = directory / "c.sock"  # containerd refuses a long path
         self.address = f"unix://{self._socket}"
         self.plugins, self.configurations = directory / "cni/bin", directory / "cni/net.d"
         for path in (self.plugins, self.configurations):
