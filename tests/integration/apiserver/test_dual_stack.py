@@ -114,7 +114,9 @@ def history(plane: Environment, seed: int, *, checks_addresses: bool) -> Iterato
 def test_random_writes_have_the_results_of_kube_apiserver(
     ours: Environment, tmp_path: Path, ranges: str
 ) -> None:
-    programs = Path(shutil.which("etcd") or ""), Path(kube_program("kube-apiserver"))
+    # $KUBE_APISERVER may be the oldest emulated version, whose messages differ
+    peer = shutil.which("kube-apiserver") or kube_program("kube-apiserver")
+    programs = Path(shutil.which("etcd") or ""), Path(peer)
     address = "2001:db8::1" if ranges.startswith(IPV6) else "192.0.2.1"  # only published
     with Environment(*programs, tmp_path / "theirs") as theirs:
         theirs.start_etcd()
