@@ -38,6 +38,8 @@ PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-lo
 	--durations-file=dist/durations.json
 # Set by CI: a few failed long tests run once more, and are reported as flaky if they pass.
 RERUN ?=
+# Empty: all long tests. 2/3 is the second of three parts of about equal duration.
+SHARD ?=
 MYPY_WORKERS ?= auto
 # What `make coverage` runs; `tests` is all of `make test`.
 TESTS ?= tests/unit tests/property tests/simulation tests/conformance
@@ -116,11 +118,11 @@ lint-console: console-tools  ## lint and type-check the console's JavaScript (FI
 	$(CONSOLE_TOOLS)/.bin/tsc --project tools/console
 
 test: try-clients  ## run the quick tests, which touch every feature (LANES=5 workers)
-	$(PYTEST_LANES) -m 'not long and not hosts'
+	$(PYTEST_LANES) -m 'not long and not hosts' --junitxml=dist/junit-quick.xml
 
 .PHONY: test-long
-test-long: try-clients  ## run all other tests; many need root, Docker or etcd (LANES=5 workers)
-	$(PYTEST_LANES) -m 'long and not hosts' $(if $(RERUN),--rerun-alone)
+test-long: try-clients  ## run all other tests; many need root, Docker or etcd (LANES=5 workers, SHARD=2/3 for a third)
+	$(PYTEST_LANES) -m 'long and not hosts' --junitxml=dist/junit-long.xml $(SHARD:%=--shard=%) $(if $(RERUN),--rerun-alone)
 
 .PHONY: test-macos
 test-macos: try-clients  ## run the tests of what works on macOS; on Linux, under an imitation (LANES=5 workers)
@@ -137,8 +139,8 @@ coverage: try-clients  ## measure the branch coverage of each package, in child 
 test-hosts: clients  ## check firewalls, systemd, cgroup v2 and Docker in a Debian VM (as root; needs qemu and mmdebstrap)
 	CI=true $(BIN)/pytest -v -m hosts tests/hosts
 
-unit: setup  ## run the tidy, unit and property tests
-	$(BIN)/pytest -q tests/tidy tests/unit tests/property
+unit: setup  ## run the tidy, unit and property tests (LANES=5 workers)
+	$(PYTEST_LANES) tests/tidy tests/unit tests/property
 
 integration: setup  ## run the integration tests, which start real processes
 	$(BIN)/pytest -q tests/integration

@@ -13,9 +13,9 @@ permissions:
 
 jobs:
   test:
-    name: Python ${{ matrix.python }}
+    name: Python ${{ matrix.python }}, ${{ matrix.shard && format('long {0}/3', matrix.shard) || 'quick' }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     # .ci/run installs Debian's packages, and the tests need root and a Docker Engine of their own.
     # NetworkPolicy needs the runner's br_netfilter module, which is not loaded.
     container:
@@ -24,7 +24,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        # Shard 0 is the quick tests. A change runs the long ones on one Python, the schedule on all.
+        python: ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["3.11"]' || '["3.11", "3.12", "3.13", "3.14"]') }}
+        shard: [0, 1, 2, 3]
+        include:
+          - {python: "3.12", shard: 0}
+          - {python: "3.13", shard: 0}
+          - {python: "3.14", shard: 0}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -33,12 +39,20 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$PWD"
-      - run: PYTHON=/usr/local/bin/python3 .ci/run
+      # The runner mounts its own engine's socket. That engine cannot see this container's files.
+      - name: Remove the runner's Docker socket, so that .ci/run starts an engine
+        run: umount /var/run/docker.sock && rm /var/run/docker.sock
+      - run: .ci/run ${{ matrix.shard && 'long' || 'quick' }}
+        env:
+          PYTHON: /usr/local/bin/python3
+          SHARD: ${{ matrix.shard && format('{0}/3', matrix.shard) || '' }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: durations-${{ matrix.python }}
-          path: dist/durations.json
+          name: reports-${{ matrix.python }}-${{ matrix.shard }}
+          path: |
+            dist/junit-*.xml
+            dist/durations.json
           if-no-files-found: ignore
 
   macos:

@@ -3,6 +3,7 @@
 A *part* is the tests of one file that are in the same suite and use the same shared cluster. A
 part is a group of its own, with two exceptions: all parts that share a cluster form one group, and
 the multi-machine parts are divided among `MACHINE_LANES` groups, so that no more run at once.
+A *shard* is a set of whole groups, for one of several CI jobs.
 """
 
 import json
@@ -23,6 +24,18 @@ SHARED = frozenset({"pyb_cluster", "transport_clusters"})
 GROUP = pytest.StashKey[str]()
 
 _with_clusters: set[str] = set()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    text = "run the Nth of COUNT parts of the selected tests, which take about equally long"
+    parser.addoption("--shard", type=parse_shard, default=(1, 1), metavar="N/COUNT", help=text)
+
+
+def parse_shard(text: str) -> tuple[int, int]:
+    number, count = map(int, text.split("/"))
+    if not 1 <= number <= count:
+        raise ValueError(text)
+    return number, count
 
 
 def part_of(item: pytest.Item) -> str:
@@ -48,8 +61,19 @@ def assign(duration_s: Mapping[str, float]) -> dict[str, str]:
     return dict(sorted(groups.items(), key=lambda each: (-total_s[each[1]], each[1], each[0])))
 
 
+def shard(duration_s: Mapping[str, float], number: int, count: int) -> dict[str, str]:
+    """Return one shard of `assign`. Each group, longest first, goes to the shortest shard."""
+    groups = assign(duration_s)
+    total_s = dict.fromkeys(range(1, count + 1), 0.0)
+    shard_of: dict[str, int] = {}
+    for part, group in groups.items():
+        shortest = min(total_s, key=total_s.__getitem__)
+        total_s[shard_of.setdefault(group, shortest)] += duration_s[part]
+    return {part: group for part, group in groups.items() if shard_of[group] == number}
+
+
 @pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     recorded = json.loads(DURATIONS.read_text())
     by_part: dict[str, list[pytest.Item]] = {}
     for item in items:
@@ -59,7 +83,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         for part in by_part
     }
     items.clear()
-    for part, group in assign(duration_s).items():
+    for part, group in shard(duration_s, *config.getoption("--shard")).items():
         for item in by_part[part]:
             item.add_marker(pytest.mark.xdist_group(group))
             item.stash[GROUP] = group

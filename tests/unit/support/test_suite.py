@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.suite.groups import MACHINE_LANES, assign
+from tests.support.suite.groups import MACHINE_LANES, assign, parse_shard, shard
 from tests.support.suite.reruns import objection
 
 FLAKY = """
@@ -49,11 +49,15 @@ def failure(nodeid="tests/integration/test_a.py::test", text="timeout", when="ca
     return pytest.TestReport(nodeid, (nodeid, 0, ""), {}, "failed", text, when, **more)
 
 
-@pytest.mark.parametrize("seed", range(5))
-def test_groups_are_contiguous_longest_first_and_few_have_several_machines(seed):
+def random_durations(seed):
     rng = Random(seed)
     names = ["integration/machines/{} long", "unit/{} quick", "integration/{} long, cluster docker"]
-    duration_s = {rng.choice(names).format(number): rng.uniform(0, 300) for number in range(60)}
+    return {rng.choice(names).format(number): rng.uniform(0, 300) for number in range(60)}
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_groups_are_contiguous_longest_first_and_few_have_several_machines(seed):
+    duration_s = random_durations(seed)
     groups = assign(duration_s)
     assert groups.keys() == duration_s.keys()
     totals = [
@@ -63,6 +67,26 @@ def test_groups_are_contiguous_longest_first_and_few_have_several_machines(seed)
     assert totals == sorted(totals, reverse=True)
     assert len({groups[part] for part in groups if "machines/" in part}) == MACHINE_LANES
     assert {groups[part] for part in groups if "docker" in part} == {"cluster docker"}
+
+
+@pytest.mark.parametrize("count", [1, 2, 3, 100])
+def test_every_test_and_every_group_is_in_exactly_one_shard(count):
+    duration_s = random_durations(count) | {"unit/unrecorded quick": 0}
+    groups = assign(duration_s)
+    shards = [shard(duration_s, number + 1, count) for number in range(count)]
+    assert sorted(pair for each in shards for pair in each.items()) == sorted(groups.items())
+    assert sum(len(set(each.values())) for each in shards) == len(set(groups.values()))
+
+
+def test_shards_are_balanced_by_duration():
+    duration_s = {"a": 1, "b": 2, "c": 3, "d": 6}
+    assert [list(shard(duration_s, number, 2)) for number in (1, 2)] == [["d"], ["c", "b", "a"]]
+
+
+@pytest.mark.parametrize("text", ["0/3", "4/3", "2", "a/b"])
+def test_a_shard_that_does_not_exist_is_refused(text):
+    with pytest.raises(ValueError, match=r"/3|unpack|literal"):
+        parse_shard(text)
 
 
 @pytest.mark.parametrize(
