@@ -210,13 +210,14 @@ bench: setup  ## run most benchmarks, and print their figures (25 minutes)
 bench-ratios: export RECORD = 1
 bench-ratios: export PATH := $(CURDIR)/.clients/bin:$(PATH)
 bench-ratios: BENCH = $(BIN)/python tests/benchmarks/bench_
-bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, 25 minutes)
+bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, 35 minutes)
 	$(BENCH)cluster.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)copies.py
 	$(BENCH)idle.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)scale.py --nodes 5000 --pods 10000
-	$(BENCH)machines.py --only memory failover --kills 3
+	$(BENCH)restart.py --objects 100000 --kube-apiserver '$(KUBE_APISERVER)'
+	$(BENCH)machines.py --only memory vxlan failover --kills 3
 	$(MAKE) bench-api
 	$(BENCH)kube_apiserver.py --worker-cost --rounds 5
 	$(BENCH)kube_scheduler.py --only plain --pods 2000 --rounds 3

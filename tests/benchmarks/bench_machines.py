@@ -209,6 +209,8 @@ def vxlan(cluster: HaCluster) -> None:
         )
         compared = "" if name == "between pods" else f"; pods reach {ratio:.2f} of it"
         report(name, f"{statistics.median(samples):.1f} Gbit/s{compared}")
+    ours, bare_link = rates["between pods"], rates["VXLAN by hand"]
+    record("TCP between pods on two machines", "Gbit/s", ours, bare_link, peer="a bare VXLAN link")
 
 
 # A rolling upgrade.

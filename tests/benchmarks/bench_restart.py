@@ -12,6 +12,7 @@ import asyncio
 import shutil
 import threading
 import time
+from contextlib import ExitStack
 from typing import Any
 
 import uvloop
@@ -21,6 +22,7 @@ from control_plane import ControlPlane, running
 from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
+from tests.benchmarks.results import record, version
 from tests.support import interpreter
 from tests.support.local_cluster import memory_mib
 
@@ -29,6 +31,7 @@ DATA = {f"field-{number:03}": f"{number:03} " * 19 for number in range(100)}
 GROUP = "bench.example.com"
 TEMPLATE = "object-template"
 WRITERS = 64
+UNITS = {"ready": "s", "listed": "s", "CPU": "s", "memory": "MiB", "slowest /livez": "s"}
 
 
 def crd(number: int) -> dict[str, Any]:
@@ -55,9 +58,9 @@ def fill(plane: ControlPlane, objects: int) -> list[str]:
         copies[f"/registry/{GROUP}/things{number}/default/"] = objects // 2 // crds
         path = f"/apis/{GROUP}/v1/namespaces/default/things{number}"
         collections[path] = (f"{GROUP}/v1", f"Thing{number}")
-    for path, (version, kind) in collections.items():
+    for path, (api_version, kind) in collections.items():
         metadata = {"name": TEMPLATE, "labels": {"app": "bench"}}
-        tree = {"apiVersion": version, "kind": kind, "metadata": metadata, "data": DATA}
+        tree = {"apiVersion": api_version, "kind": kind, "metadata": metadata, "data": DATA}
         plane.until("POST", path, tree)
     plane.kill("apiserver")
     size = uvloop.run(copy(plane.store_port, copies))
@@ -86,7 +89,6 @@ async def copy(port: int, copies: dict[str, int]) -> int:
 
 
 def restart(plane: ControlPlane, paths: list[str]) -> dict[str, float]:
-    plane.stop_all()
     started_s = time.monotonic()
     plane.start_store()
     plane.start_apiserver()
@@ -112,39 +114,43 @@ def restart(plane: ControlPlane, paths: list[str]) -> dict[str, float]:
         prober.join()
     plane.until("GET", f"{paths[-1]}/object-00000000")
     return {
-        "ready s": ready_s,
-        "listed s": listed_s,
-        "CPU s": plane.total(cpu_s),
-        "MiB": plane.total(memory_mib),
-        "slowest /livez s": max(latencies_s),
+        "ready": ready_s,
+        "listed": listed_s,
+        "CPU": plane.total(cpu_s),
+        "memory": plane.total(memory_mib),
+        "slowest /livez": max(latencies_s),
     }
 
 
-def measure(objects: int, kube_apiserver: str, rounds: int) -> dict[str, float]:
-    print("etcd and kube-apiserver" if kube_apiserver else "Pybernetes", flush=True)
-    with running(kube_apiserver) as plane:
-        paths = fill(plane, objects)
-        runs = [restart(plane, paths) for _ in range(rounds)]
-    best = min(runs, key=lambda run: run["listed s"])
-    print("  " + ", ".join(f"{name} {value:,.1f}" for name, value in best.items()), flush=True)
-    return best
+def measure(objects: int, kube_apiserver: str, rounds: int) -> None:
+    """Restart ours and, if given, the peer in turns. Only one of them runs at a time."""
+    with ExitStack() as stack:
+        sides: list[tuple[ControlPlane, list[str], list[dict[str, float]]]] = []
+        for program in ("", kube_apiserver) if kube_apiserver else ("",):
+            plane = stack.enter_context(running(program))
+            sides.append((plane, fill(plane, objects), []))
+            plane.stop_all()
+        for _ in range(rounds):
+            for plane, paths, runs in sides:
+                runs.append(restart(plane, paths))
+                plane.stop_all()
+    peer = f"kube-apiserver {version(kube_apiserver)}" if kube_apiserver else ""
+    for name, unit in UNITS.items():
+        values = ([run[name] for run in runs] for *_, runs in sides)
+        record(f"restart with {objects:,} objects: {name}", unit, *values, peer=peer)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--objects", type=int, nargs="+", default=[10_000, 100_000])
     parser.add_argument("--kube-apiserver", default=shutil.which("kube-apiserver") or "")
-    parser.add_argument("--rounds", type=int, default=2, help="restarts; the fastest counts")
+    parser.add_argument("--rounds", type=int, default=2, help="restarts of each side")
     arguments = parser.parse_args()
     print(interpreter.machine())
+    if not (peer := shutil.which("etcd") and arguments.kube_apiserver):
+        print("no comparison: it needs kube-apiserver and etcd")
     for objects in arguments.objects:
-        local = measure(objects, "", arguments.rounds)
-        if not arguments.kube_apiserver or not shutil.which("etcd"):
-            print("no comparison: it needs kube-apiserver and etcd")
-            continue
-        upstream = measure(objects, arguments.kube_apiserver, arguments.rounds)
-        ratios = (f"{name} {local[name] / upstream[name]:.2f}" for name in local)
-        print("ours / theirs: " + ", ".join(ratios), flush=True)
+        measure(objects, peer or "", arguments.rounds)
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ whose titles the file lists. To publish another figure, add `"TITLE": {}` to a t
 
 import json
 import os
+import platform
 import re
 import statistics
 import subprocess
@@ -21,7 +22,7 @@ from tests.support.paths import ROOT
 FILE = ROOT / "docs" / "results.json"
 
 Figure = dict[str, Any]
-"""`ours`, `theirs` and `ratios` have a value for each round."""
+"""`ours`, `theirs` and `ratios` have a value for each round. It is empty until it is measured."""
 Tables = dict[str, dict[str, Any]]
 """Each table has a `method`, and `figures` by title."""
 
@@ -47,9 +48,20 @@ def amount(rounds: Sequence[float], unit: str) -> str:
     return f"{rounded(statistics.median(rounds)):,.10g} {unit}".replace(" /", "/")
 
 
+def is_tie(ratios: Sequence[float]) -> bool:
+    """Return whether the range of the rounds, as printed, includes 1."""
+    return round(min(ratios), 2) <= 1 <= round(max(ratios), 2)
+
+
 def spread(ratios: Sequence[float]) -> str:
     ends = f" ({min(ratios):.2f}\N{EN DASH}{max(ratios):.2f})" if len(ratios) > 1 else ""
     return f"{statistics.median(ratios):.2f}{ends}"
+
+
+def processor() -> str:
+    """Return the processor's model, or its architecture where Linux names none, as on ARM."""
+    model = re.search(r"(?m)^model name\s*: (.+)", Path("/proc/cpuinfo").read_text())
+    return model[1] if model else platform.machine()
 
 
 def version(program: str | Path, flag: str = "--version") -> str:
@@ -80,7 +92,8 @@ def record(
         ratios = _ratios(ours, theirs)
         figure.update(theirs=[rounded(each, 4) for each in theirs], ratios=ratios, peer=peer)
     command = " ".join(re.sub(r"[^=]*/", "", word) for word in sys.argv)  # without directories
-    figure.update(command=command, machine=interpreter.machine(), unix_time=int(time.time()))
+    figure.update(command=command, processor=processor(), machine=interpreter.machine())
+    figure.update(unix_time=int(time.time()))
     save(tables)
 
 

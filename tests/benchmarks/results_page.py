@@ -5,12 +5,22 @@ import math
 import re
 import statistics
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from html import escape
 from pathlib import Path
 from typing import Any
 
-from tests.benchmarks.results import Figure, Tables, amount, figures, is_rate, load, rounded, spread
+from tests.benchmarks.results import (
+    Figure,
+    Tables,
+    amount,
+    figures,
+    is_rate,
+    is_tie,
+    load,
+    rounded,
+    spread,
+)
 from tests.support.paths import ROOT
 
 TABLE = re.compile(r"(<!-- results: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
@@ -38,13 +48,20 @@ def _gain(figure: Figure, value: float) -> float:
     return math.log2(value if is_rate(figure["unit"]) else 1 / value)
 
 
+def _on_processors(measured: Iterable[Figure]) -> str:
+    names = sorted({each["processor"] for each in measured if "processor" in each})
+    return f" on {' and '.join(names)}" if names else ""
+
+
 def _label(figure: Figure) -> str:
+    if is_tie(figure["ratios"]):
+        return "tie"
     median = statistics.median(figure["ratios"])
     return f"{median:.2f}" if is_rate(figure["unit"]) else f"{1 / median:.2f} (cost {median:.2f})"
 
 
 def _bar(title: str, figure: Figure, x: Callable[[float], int], y: int) -> str:
-    gain = _gain(figure, statistics.median(figure["ratios"]))
+    gain = 0 if is_tie(figure["ratios"]) else _gain(figure, statistics.median(figure["ratios"]))
     ends = [x(_gain(figure, each)) for each in figure["ratios"]]
     return (
         f'<text x="24" y="{y}">{escape(title)}</text>'
@@ -56,7 +73,7 @@ def _bar(title: str, figure: Figure, x: Callable[[float], int], y: int) -> str:
 
 
 def chart(tables: Tables) -> str:
-    """Return an SVG image with a bar for each median and a line over the range of its rounds."""
+    """Return an SVG image with a bar for each median but a tie's, and a line over its range."""
     peers: dict[str, dict[str, Figure]] = {}
     for title, figure in figures(tables).items():
         if "peer" in figure:
@@ -69,7 +86,11 @@ def chart(tables: Tables) -> str:
     def x(gain: float) -> int:
         return round(AXIS_START_PX + (AXIS_END_PX - AXIS_START_PX) * (gain - low) / (high - low))
 
-    shapes = [f'<text x="{x(0)}" y="20">times better than the peer →</text>']
+    heading = escape(f"Measured{on}") if (on := _on_processors(row[2] for row in rows)) else ""
+    shapes = [
+        f'<text x="12" y="20">{heading}</text>'
+        f'<text x="{x(0)}" y="20">times better than the peer →</text>'
+    ]
     for gain in range(low, high + 1):
         shapes.append(
             f'<text x="{x(gain)}" y="42" text-anchor="middle">{2**gain}</text>'
@@ -98,17 +119,20 @@ def _row(title: str, figure: Figure) -> dict[str, str]:
     )
     row = {"figure": f"{title} ({figure['note']})" if "note" in figure else title, "ours": own}
     if "peer" in figure:
-        row |= {figure["peer"]: other, "ratio": spread(figure["ratios"])}
+        tie = "tie: " if is_tie(figure["ratios"]) else ""
+        row |= {figure["peer"]: other, "ratio": tie + spread(figure["ratios"])}
     return row
 
 
 def markdown(table: dict[str, Any]) -> str:
-    rows = [_row(*each) for each in table["figures"].items()]
+    measured = {title: each for title, each in table["figures"].items() if each}
+    rows = [_row(*each) for each in measured.items()]
     columns = sorted({name: 0 for row in rows for name in row}, key=lambda name: name == "ratio")
     lines = [columns, ["---"] * len(columns), *([row.get(x, "") for x in columns] for row in rows)]
     body = "".join(f"| {' | '.join(line)} |\n" for line in lines)
-    commands = {f"`{each['command']}`": 0 for each in table["figures"].values()}
-    return f"\n{body}\n{table['method']}\n\nMeasured by {' and '.join(commands)}.\n\n"
+    commands = " and ".join({f"`{each['command']}`": 0 for each in measured.values()})
+    source = f"Measured{_on_processors(measured.values())} by {commands}."
+    return f"\n{body}\n{table['method']}\n\n{source}\n\n"
 
 
 def with_headlines(text: str, tables: Tables) -> str:

@@ -2,7 +2,38 @@
 
 import re
 
+import pytest
+
 from tests.benchmarks import results, results_page
+
+
+def table(ratios, **more):
+    figure = {"unit": "/s", "ours": ratios, "theirs": [1], "ratios": ratios, "peer": "etcd"}
+    return {"method": "How.", "figures": {"puts": {**figure, "command": "b.py", **more}, "new": {}}}
+
+
+@pytest.mark.parametrize(
+    ("ratios", "cell", "label"),
+    [
+        ([0.6, 0.8, 1.4], "tie: 0.80 (0.60\N{EN DASH}1.40)", "tie"),
+        ([1.004, 1.2, 1.3], "tie: 1.20 (1.00\N{EN DASH}1.30)", "tie"),
+        ([1.01, 1.2, 1.3], "1.20 (1.01\N{EN DASH}1.30)", "1.20"),
+        ([0.5], "0.50", "0.50"),
+    ],
+)
+def test_a_ratio_whose_range_includes_one_is_a_tie(ratios, cell, label):
+    assert f"| {cell} |\n" in results_page.markdown(table(ratios))
+    chart = results_page.chart({"store": table(ratios)})
+    assert f">{label}</text>" in chart
+    assert ('width="0"' in chart) == (label == "tie")
+
+
+def test_the_processor_is_shown_if_it_was_recorded():
+    named = table([2], processor="Xeon")
+    assert "Measured on Xeon by `b.py`." in results_page.markdown(named)
+    assert ">Measured on Xeon<" in results_page.chart({"store": named})
+    assert "Measured by `b.py`." in results_page.markdown(table([2]))
+    assert "Measured" not in results_page.chart({"store": table([2])})
 
 
 def test_pages_and_chart_are_current() -> None:
