@@ -16,17 +16,17 @@ test runs each pairing of ours with grpc.aio's. A call costs 230 us of CPU with 
     ...
     await channel.close()
 
-`light` marks handlers that need no task. `ServerConnection` is HTTP/2 alone, for other protocols.
+`ServerConnection` is HTTP/2 alone, for other protocols.
 
 Framing is libnghttp2's (ADR 12). grpcio supplies types and status codes, and is the alternative
 transport (ADR 27). For failover, `connector.py` reads the API servers from a file, and leaves one
 that is silent.
 """
 
+from collections.abc import Callable
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from .light import light
 from .limits import Limits
 
 if TYPE_CHECKING:
@@ -37,6 +37,14 @@ __all__ = ["Channel", "Limits", "Server", "light", "unexpected"]
 
 _NEED_NGH2 = {"Channel": ".channel", "Server": ".server", "unexpected": ".server"}
 """Imported on first use: a process on grpc.aio runs without ngh2."""
+
+
+Handler = TypeVar("Handler", bound=Callable[..., Any])
+
+
+def light(handler: Handler) -> Handler:
+    """Return the handler unchanged. Deprecated: every handler runs in a task of its own."""
+    return handler
 
 
 def load() -> None:

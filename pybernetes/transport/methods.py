@@ -5,7 +5,6 @@ from typing import Any
 
 import grpc
 
-from .light import is_light
 from .status import OK
 
 Parse = Callable[[bytes], Any]
@@ -19,7 +18,6 @@ class Method:
         "_serialize",
         "behaviour",
         "failed",
-        "is_light",
         "name",
         "started",
         "streams_requests",
@@ -38,7 +36,6 @@ class Method:
             or handler.stream_stream
         )
         self.behaviour: Callable[..., Any] = behaviour
-        self.is_light = is_light(self.behaviour) and not self.streams_responses
         self.started = self.succeeded = 0
         self.failed: dict[grpc.StatusCode, int] = {}
         self._deserialize = _codec(handler.request_deserializer)

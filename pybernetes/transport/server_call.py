@@ -8,7 +8,6 @@ import grpc
 from .context import OK_TRAILERS, RESPONSE_HEADERS, SMALL_BYTES, Context
 from .http2 import ServerStream
 from .inbox import Inbox
-from .light import Run
 from .messages import PREFIX_BYTES, MessageReader, prefix
 from .methods import Method
 from .status import OK, RpcStatus, decode_timeout
@@ -35,7 +34,7 @@ class ServerCall(Context):
     _reader: MessageReader | None = None
     _request: bytes | None = None
     _pending_bytes = 0
-    _running: asyncio.Task[None] | Run | None = None
+    _running: asyncio.Task[None] | None = None
 
     def __init__(self, stream: ServerStream, method: Method, owner: Owner) -> None:
         self._stream = stream
@@ -147,34 +146,11 @@ class ServerCall(Context):
     # --- running ---
 
     def _start(self, request: Any) -> None:
-        """Run the method in a task, or run its first step inline if it is `@light`."""
-        method = self._method
-        if method.is_light:
-            try:
-                coroutine = method.behaviour(request, self)
-                awaited = coroutine.send(None)
-            except StopIteration as stop:
-                self._finish_unary(stop.value)
-                return
-            except Exception as error:
-                self._on_exception(error)
-                return
-            self._running = Run(self._loop, coroutine, awaited, self._on_light_done)
-        elif method.streams_responses:
-            self._running = self._owner.run(self._stream_responses(request))
-        else:
-            self._running = self._owner.run(self._respond_once(request))
+        """Run the method in a task, until its deadline."""
+        run = self._stream_responses if self._method.streams_responses else self._respond_once
+        self._running = self._owner.run(run(request))
         if self._deadline is not None:
             self._timer = self._loop.call_at(self._deadline, self._on_deadline)
-
-    def _on_light_done(self, response: Any, error: BaseException | None) -> None:
-        self._running = None
-        if error is None:
-            self._finish_unary(response)
-        elif isinstance(error, Exception):
-            self._on_exception(error)
-        else:
-            self._on_cancelled()
 
     async def _respond_once(self, request: Any) -> None:
         try:

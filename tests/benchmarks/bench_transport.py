@@ -21,17 +21,12 @@ from typing import Any
 import grpc
 import uvloop
 
-from pybernetes.transport import Channel, Server, light
+from pybernetes.transport import Channel, Server
 from tests.benchmarks.results import record
 from tests.support import interpreter
 
 MESSAGE = b"x" * 64
 WARM_UP = 2_000
-
-
-@light
-async def _echo_light(request: bytes, context: Any) -> bytes:
-    return request
 
 
 async def _echo(request: bytes, context: Any) -> bytes:
@@ -44,7 +39,6 @@ async def _count(request: bytes, context: Any) -> Any:
 
 
 HANDLERS = {
-    "Light": grpc.unary_unary_rpc_method_handler(_echo_light),
     "Unary": grpc.unary_unary_rpc_method_handler(_echo),
     "Stream": grpc.unary_stream_rpc_method_handler(_count),
 }
@@ -91,9 +85,9 @@ class Cost:
     client_us: float
 
 
-async def unary(channel: Any, pid: int, method: str, *, in_flight: int, calls: int) -> Cost:
+async def unary(channel: Any, pid: int, *, in_flight: int, calls: int) -> Cost:
     """Call a unary method repeatedly, with `in_flight` concurrent calls."""
-    call = channel.unary_unary(f"/b.B/{method}")
+    call = channel.unary_unary("/b.B/Unary")
 
     async def worker(count: int) -> None:
         for _ in range(count):
@@ -142,13 +136,9 @@ async def compare(scale: float) -> None:
                 Channel(address) if client == "h2" else grpc.aio.insecure_channel(address)
             )
             calls = int(5_000 * fast * scale)
-            for label, in_flight, method in (
-                ("1 call at a time", 1, "Light"),
-                ("64 at a time", 64, "Light"),
-                ("64, in tasks", 64, "Unary"),
-            ):
+            for label, in_flight in (("1 call at a time", 1), ("64 at a time", 64)):
                 costs[label, server, client] = await unary(
-                    channel, pid, method, in_flight=in_flight, calls=calls
+                    channel, pid, in_flight=in_flight, calls=calls
                 )
             costs["streamed messages", server, client] = await stream(
                 channel, pid, messages=4 * calls

@@ -18,21 +18,6 @@ async def echo(request: bytes, context: Any) -> bytes:
     return request
 
 
-@light
-async def light_echo(request: bytes, context: Any) -> bytes:
-    return request
-
-
-@light
-async def light_wait(request: bytes, context: Any) -> bytes:
-    waiting = asyncio.get_running_loop().create_future()
-    asyncio.get_running_loop().call_later(0.01, waiting.set_result, None)
-    await waiting
-    if request == b"fail":
-        await context.abort(Code.ABORTED, "light")
-    return request
-
-
 async def split(request: bytes, context: Any) -> AsyncIterator[bytes]:
     for start in range(0, len(request), 2):
         yield request[start : start + 2]
@@ -66,8 +51,7 @@ async def mirror_by_read(requests: Any, context: Any) -> None:
 
 HANDLERS: dict[str, Any] = {
     "Echo": grpc.unary_unary_rpc_method_handler(echo),
-    "LightEcho": grpc.unary_unary_rpc_method_handler(light_echo),
-    "LightWait": grpc.unary_unary_rpc_method_handler(light_wait),
+    "LightEcho": grpc.unary_unary_rpc_method_handler(light(echo)),
     "Split": grpc.unary_stream_rpc_method_handler(split),
     "Join": grpc.stream_unary_rpc_method_handler(join),
     "Mirror": grpc.stream_stream_rpc_method_handler(mirror),
@@ -94,7 +78,7 @@ async def read_all(call: Any) -> list[bytes]:
     return responses
 
 
-@pytest.mark.parametrize("method", ["Echo", "LightEcho", "LightWait"])
+@pytest.mark.parametrize("method", ["Echo", "LightEcho"])
 async def test_unary_call(pairing: Pairing, method: str) -> None:
     async with pairing.connected(HANDLERS) as channel:
         call = channel.unary_unary(path(method))(b"abc", timeout=10)

@@ -8,7 +8,6 @@ import grpc
 import pytest
 from grpc._cython import cygrpc
 
-from pybernetes.transport import light
 from tests.support.grpc_pairs import SERVICE, Implementation, Pairing
 
 Code = grpc.StatusCode
@@ -168,7 +167,6 @@ async def test_every_status_code_reaches_the_client(
         context.set_details("why")
         return b"not sent"
 
-    @light
     async def abort(request: bytes, context: Any) -> bytes:
         await context.abort(code, "why")
         raise AssertionError("unreachable")
@@ -233,15 +231,10 @@ async def test_handler_exception_becomes_status_unknown(pairing: Pairing) -> Non
     async def fail(request: bytes, context: Any) -> bytes:
         raise KeyError("a \N{SNOWMAN}")
 
-    @light
-    async def fail_lightly(request: bytes, context: Any) -> bytes:
-        raise KeyError("a \N{SNOWMAN}")
-
-    for behaviour in (fail, fail_lightly):
-        async with pairing.connected(unary(behaviour)) as channel:
-            error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
-            assert error.code() is Code.UNKNOWN
-            assert error.details() == "Unexpected <class 'KeyError'>: 'a \N{SNOWMAN}'"
+    async with pairing.connected(unary(fail)) as channel:
+        error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
+        assert error.code() is Code.UNKNOWN
+        assert error.details() == "Unexpected <class 'KeyError'>: 'a \N{SNOWMAN}'"
 
 
 async def test_exception_after_messages_becomes_status_unknown(pairing: Pairing) -> None:

@@ -15,7 +15,7 @@ import grpc
 import ngh2
 import pytest
 
-from pybernetes.transport import Channel, Server, light
+from pybernetes.transport import Channel, Server
 from pybernetes.transport.http2_client import ClientConnection
 from pybernetes.transport.limits import CLIENT_LIMITS
 
@@ -113,11 +113,6 @@ async def feed(rng: random.Random, connection: Any, wire: RecordingTransport, da
             await asyncio.sleep(0)
 
 
-@light
-async def echo_light(request: bytes, context: Any) -> bytes:
-    return request
-
-
 async def echo(request: bytes, context: Any) -> bytes:
     await asyncio.sleep(0)
     return request
@@ -138,7 +133,7 @@ def client_traffic(rng: random.Random) -> bytes:
             [
                 (b":method", rng.choice((b"POST", b"GET"))),
                 (b":scheme", b"http"),
-                (b":path", rng.choice((b"/t.T/Light", b"/t.T/Unary", b"/t.T/Stream", b"/x"))),
+                (b":path", rng.choice((b"/t.T/Unary", b"/t.T/Stream", b"/x"))),
                 (b":authority", b"here"),
                 (b"content-type", rng.choice((b"application/grpc", b"x"))),
                 (b"grpc-timeout", rng.choice((b"1S", b"1n", b"x", b"99999999H"))),
@@ -168,7 +163,6 @@ async def test_server_survives_malformed_client_traffic(seed: int) -> None:
     asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context))
     unary = grpc.unary_unary_rpc_method_handler
     handlers: Any = {
-        "Light": unary(echo_light),
         "Unary": unary(echo),
         "Stream": grpc.stream_stream_rpc_method_handler(echo_stream),
     }

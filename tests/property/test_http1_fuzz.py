@@ -11,7 +11,6 @@ import h11
 import pytest
 
 from pybernetes.transport.anonymous import AnonymousConnections
-from pybernetes.transport.http import eager
 from pybernetes.transport.http.http1 import Http1Connection
 from pybernetes.transport.http.limits import HttpLimits
 from pybernetes.transport.http.reply import Reply
@@ -116,8 +115,7 @@ class Owner:
         """Do nothing: the test checks the timeouts itself."""
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
-        """Run a handler eagerly, as the HTTP server does."""
-        return eager.run(self._tasks, coroutine, "fuzz")
+        return self._tasks.create_task(coroutine)
 
     def closed(self, connection: Http1Connection) -> None:
         """Do nothing: connections are not counted."""

@@ -39,10 +39,7 @@ def authenticated(
     check: Check,
     run: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None] | None"],
 ) -> Accept:
-    """Wrap `grpc` so that it gets only streams with a client certificate or other credentials.
-
-    `run` starts a coroutine; it may take the first step immediately.
-    """
+    """Wrap `grpc` so that it gets only streams with a client certificate or other credentials."""
 
     async def decide(stream: ServerStream, buffer: _BufferedStream) -> None:
         try:

@@ -24,7 +24,6 @@ from ..log import get_logger
 from ..peer import Check, peer_of
 from ..relay import Relay, RelayedConnection
 from ..ticks import until_tick_s
-from . import eager
 from .http1 import Http1Connection
 from .limits import HttpLimits
 from .reply import Handler
@@ -216,11 +215,11 @@ class Front:
         self._http1.add(connection)
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
-        """Run a coroutine eagerly; return the task that continues it, or None if it is done."""
+        """Run a coroutine in a task; return None instead if the server has stopped."""
         if self._sweeper is None or self._sweeper.cancelling():
             coroutine.close()
             return None
-        return eager.run(self._tasks, coroutine, "http")
+        return self._tasks.create_task(coroutine, name="http")
 
     def closed(self, connection: Http1Connection) -> None:
         """Unregister an HTTP/1.1 connection."""

@@ -1,7 +1,7 @@
 """One HTTP/1.1 connection: its requests are handled in order.
 
-A coroutine handles the queued requests and ends when none are left. It becomes a task only if a
-handler has to wait, so an idle connection costs only its buffers.
+A task handles the queued requests and ends when none are left, so an idle connection costs only its
+buffers.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ class Owner(Protocol):
         ...
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
-        """Run a coroutine eagerly; return the task that continues it, or None if it is done."""
+        """Run a coroutine in a task; return None instead if the server has stopped."""
         ...
 
     def closed(self, connection: "Http1Connection") -> None:

@@ -37,7 +37,7 @@ class Owner(Protocol):
     date_line: bytes
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
-        """Run a coroutine eagerly; return the task that continues it, or None if it is done."""
+        """Run a coroutine in a task; return None instead if the server has stopped."""
         ...
 
 
@@ -53,8 +53,6 @@ class Http2Exchange:
         self._is_head = stream.method == b"HEAD"
         stream.reset_delay_s = RESET_DELAY_S
         self._is_lost = False
-        self._is_running = False
-        self._task: asyncio.Task[None] | None = None
         self._is_reading_body = False
         self._unconsumed = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -64,13 +62,7 @@ class Http2Exchange:
         else:
             length = stream.fields.get(b"content-length")
             self._body = Body(self, int(length) if length is not None else None)
-            # A small body will have arrived by then, and `end_received` has run the handler.
-            self._loop.call_soon(self._run)
-
-    def _run(self) -> None:
-        if not self._is_running and not self._is_lost:
-            self._is_running = True
-            self._task = self._owner.run(self._handle())
+        self._task = owner.run(self._handle())
 
     async def _handle(self) -> None:
         """Run the handler, ensuring a complete response or a reset stream."""
@@ -119,10 +111,9 @@ class Http2Exchange:
             self._consume()
 
     def end_received(self) -> None:
-        """Complete the request body, and start the handler if it is not running."""
+        """Complete the request body."""
         if self._body is not NO_BODY:
             self._body.end()
-        self._run()
 
     def writable(self) -> None:
         """Unblock writers."""

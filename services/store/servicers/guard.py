@@ -4,8 +4,6 @@ import inspect
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from pybernetes.transport.light import is_light
-
 from ..core.errors import StoreError
 from ..keyspace.authorized_store import AuthInfo, AuthorizedStore, Tokens
 from ..keyspace.store import Store
@@ -50,7 +48,6 @@ class Guarded:
                 return guarded(request, context)
             return method(request, context)
 
-        call.is_light = is_light(method)  # type: ignore[attr-defined] # same coroutine
         return call
 
     def _unary(self, name: str) -> Callable[[Any, Context], Any]:

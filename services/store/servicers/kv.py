@@ -5,7 +5,6 @@ from typing import Any
 import grpc
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.transport.light import light
 
 from ..core import command as c
 from ..core.check import check, is_write
@@ -42,7 +41,6 @@ class KV:
         )
         server.add_registered_method_handlers(FULL_NAME, handlers)
 
-    @light
     @maps_errors
     async def range(self, request: pb.RangeRequest, context: Context) -> bytes:
         """Read keys."""
@@ -51,7 +49,6 @@ class KV:
         result, revision = await self._store.range(command, is_serializable=request.serializable)
         return wire.range_response(self._store.header_field(revision), result)
 
-    @light
     @maps_errors
     async def put(self, request: pb.PutRequest, context: Context) -> bytes:
         """Write one key."""
@@ -61,7 +58,6 @@ class KV:
         assert isinstance(result, PutResult)
         return wire.put_response(self._store.header_field(revision), result)
 
-    @light
     @maps_errors
     async def delete_range(self, request: pb.DeleteRangeRequest, context: Context) -> bytes:
         """Delete keys."""
@@ -71,7 +67,6 @@ class KV:
         assert isinstance(result, DeleteResult)
         return wire.delete_response(self._store.header_field(revision), result)
 
-    @light
     @maps_errors
     async def txn(self, request: pb.TxnRequest, context: Context) -> bytes:
         """Run a transaction; a read-only one is not replicated."""
@@ -84,7 +79,6 @@ class KV:
         assert isinstance(result, TxnResult)
         return wire.txn_response(self._store.header_field(revision), result, revision)
 
-    @light
     @maps_errors
     async def compact(self, request: pb.CompactionRequest, context: Context) -> bytes:
         """Compact the history; with `physical`, wait until it has been freed."""

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
-from pybernetes.transport.light import light
 
 from ..core.command import LeaseGrant, LeaseRenew, LeaseRevoke, LeaseTimeToLive
 from ..core.errors import LeaseNotFound, StoreError
@@ -21,7 +20,6 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
         self._store = store
         self._rng = rng
 
-    @light
     @maps_errors
     async def LeaseGrant(
         self, request: pb.LeaseGrantRequest, context: Context
@@ -32,7 +30,6 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
         assert isinstance(result, LeaseResult)
         return pb.LeaseGrantResponse(header=self._store.header(revision), ID=id, TTL=result.ttl_s)
 
-    @light
     @maps_errors
     async def LeaseRevoke(
         self, request: pb.LeaseRevokeRequest, context: Context
@@ -59,7 +56,6 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
                 header=self._store.header(revision), ID=request.ID, TTL=result.ttl_s
             )
 
-    @light
     @maps_errors
     async def LeaseTimeToLive(
         self, request: pb.LeaseTimeToLiveRequest, context: Context
@@ -78,7 +74,6 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
             keys=result.keys,
         )
 
-    @light
     @maps_errors
     async def LeaseLeases(
         self, request: pb.LeaseLeasesRequest, context: Context

@@ -13,7 +13,7 @@ TIMEOUT_S = 500
 SUPPORTED = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
 OTHERS = [each for each in SUPPORTED if not sys.version.startswith(f"{each}.")]
 TEST_TOOLS = ("hypothesis", "pytest-asyncio", "pytest-timeout", "pytest-xdist")
-TESTS = ("test_client_certificates.py", "test_tasks.py", "http/test_eager.py")
+TESTS = ("test_client_certificates.py", "test_tasks.py")
 
 
 @pytest.mark.needs("micromamba")

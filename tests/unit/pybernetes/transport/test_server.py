@@ -10,7 +10,7 @@ import grpc
 import ngh2
 import pytest
 
-from pybernetes.transport import Limits, Server, light
+from pybernetes.transport import Limits, Server
 from pybernetes.transport.messages import prefix
 
 HEADERS = {
@@ -32,11 +32,9 @@ class Service:
         self.read: list[bytes] = []
         self.written = 0
 
-    @light
     async def echo(self, request: bytes, context: Any) -> bytes:
         return request
 
-    @light
     async def chunks(self, request: bytes, context: Any) -> list[bytes]:
         return [request] * int(request)
 
@@ -47,10 +45,6 @@ class Service:
             self.cancelled.set()
             raise
         return request
-
-    @light
-    async def wait_light(self, request: bytes, context: Any) -> bytes:
-        return await self.wait(request, context)
 
     async def flood(self, request: bytes, context: Any) -> Any:
         for _ in range(1_000):
@@ -73,7 +67,6 @@ class Service:
             "Echo": grpc.unary_unary_rpc_method_handler(self.echo),
             "Chunks": grpc.unary_unary_rpc_method_handler(self.chunks),
             "Wait": grpc.unary_unary_rpc_method_handler(self.wait),
-            "WaitLight": grpc.unary_unary_rpc_method_handler(self.wait_light),
             "Flood": grpc.unary_stream_rpc_method_handler(self.flood),
             "WriteNow": grpc.unary_stream_rpc_method_handler(self.write_now),
             "Sink": grpc.stream_unary_rpc_method_handler(self.sink),
@@ -228,37 +221,34 @@ async def test_fragmented_message_is_reassembled() -> None:
         assert (await client.next_event(ngh2.TrailersReceived)).headers == ((b"grpc-status", b"0"),)
 
 
-@pytest.mark.parametrize("method", [b"/t.T/Wait", b"/t.T/WaitLight"])
-async def test_a_reset_cancels_the_handler(method: bytes) -> None:
+async def test_a_reset_cancels_the_handler() -> None:
     async with serving() as (_, service, client):
-        stream_id = client.request(framed(b"x"), path=method)
+        stream_id = client.request(framed(b"x"), path=b"/t.T/Wait")
         await client.call(framed(b"hello"))
         client.engine.reset_stream(stream_id)
         client.flush()
         await service.cancelled.wait()
 
 
-@pytest.mark.parametrize("method", [b"/t.T/Wait", b"/t.T/WaitLight"])
-async def test_deadline_cancels_the_handler_with_deadline_exceeded(method: bytes) -> None:
+async def test_deadline_cancels_the_handler_with_deadline_exceeded() -> None:
     async with serving() as (_, service, client):
-        response = await client.call(framed(b"x"), path=method, grpc_timeout=b"20m")
+        response = await client.call(framed(b"x"), path=b"/t.T/Wait", grpc_timeout=b"20m")
         assert response[b"grpc-status"] == b"4"
         assert response[b"grpc-message"] == b"Deadline Exceeded"
         await service.cancelled.wait()
 
 
-@pytest.mark.parametrize("method", [b"/t.T/Wait", b"/t.T/WaitLight"])
-async def test_a_lost_connection_cancels_its_handlers(method: bytes) -> None:
+async def test_a_lost_connection_cancels_its_handlers() -> None:
     async with serving() as (_, service, client):
-        client.request(framed(b"x"), path=method)
+        client.request(framed(b"x"), path=b"/t.T/Wait")
         await client.call(framed(b"hello"))
         client.writer.transport.abort()
         await service.cancelled.wait()
 
 
-async def test_suspended_light_handler_responds_when_resumed() -> None:
+async def test_suspended_handler_responds_when_resumed() -> None:
     async with serving() as (_, service, client):
-        stream_id = client.request(framed(b"late"), path=b"/t.T/WaitLight")
+        stream_id = client.request(framed(b"late"), path=b"/t.T/Wait")
         await client.call(framed(b"hello"))
         service.released.set()
         assert (await client.next_event(ngh2.DataReceived, stream_id)).data == framed(b"late")
