@@ -5,14 +5,9 @@ import sys
 
 from pybernetes import bytecode
 
-is_claimed = False
-"""Whether this process runs one of our programs, and not a user's."""
-
 
 def claim() -> None:
     """Set up this process, before it imports anything else."""
-    global is_claimed
-    is_claimed = True
     bytecode.cache_if_missing()
     disable_grpc_fork_handlers()
 

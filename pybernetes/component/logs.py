@@ -1,7 +1,8 @@
 """Structured logs: one line per decision, an event and its fields."""
 
+import structlog
+
 from pybernetes.transport.log import get_logger as get_logger
-from pybernetes.transport.log import structlog
 
 
 def configure(program: str) -> None:

@@ -2,9 +2,6 @@
 
 This is independent of structlog's global configuration, which belongs to the importing application.
 The output is a context variable, since several services may share one process.
-
-Our own programs import structlog without `rich`: they do not use its coloured tracebacks, whose
-import takes a fifth of a service's startup time.
 """
 
 import logging
@@ -15,10 +12,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, Protocol, cast
 
-from .imports import without
-
-with without("rich"):
-    import structlog as structlog
+import structlog
 
 
 class Output(Protocol):

@@ -1,7 +1,7 @@
-"""Parses the subject of an X.509 certificate, without a library that would slow down startup.
+"""Reads the names and the validity of an X.509 certificate that TLS has already verified.
 
-TLS has already verified the certificate; this only decodes the DER up to its names. Source: RFC
-5280, sections 4.1 and 4.2.1.6, and X.690.
+The `cryptography` library rejects names that Kubernetes accepts (ADR 36). Source: RFC 5280,
+sections 4.1 and 4.2.1.6, and X.690.
 """
 
 import ipaddress

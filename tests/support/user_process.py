@@ -75,5 +75,3 @@ def test_nothing_changes(request: pytest.FixtureRequest) -> None:
     assert state() == before
 
     assert not import_module("structlog").is_configured()
-    assert import_module("structlog.dev").rich is import_module("rich")
-    assert import_module("pysyncobj.encryptor").HAS_CRYPTO

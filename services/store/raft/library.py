@@ -13,17 +13,14 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
-from pybernetes.transport.imports import without
+from pysyncobj import SyncObj, SyncObjConf, syncobj
+from pysyncobj.node import Node
+from pysyncobj.poller import Poller
+from pysyncobj.transport import Transport
 
 from .host import Host
 from .journal import Entry, Journal
 from .messages import Ack, Append, Message, RequestVote, TimeoutNow, Vote
-
-with without("cryptography"):  # for pysyncobj's own transport, which is not used
-    from pysyncobj import SyncObj, SyncObjConf, syncobj
-    from pysyncobj.node import Node
-    from pysyncobj.poller import Poller
-    from pysyncobj.transport import Transport
 
 HEARTBEAT_S = 0.1
 ELECTION_S = (ELECTION_MIN_S, ELECTION_MAX_S) = (0.5, 1.0)

@@ -15,7 +15,7 @@ SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(pro
     [
         (CLI, ["argcomplete", "asyncio", "difflib", "importlib.metadata", "ssl"]),
         (CERTIFICATES, ["asyncio", "grpc"]),
-        (SUPERVISOR, ["aiodocker", "cryptography", "email", "numpy", "rich", "yaml"]),
+        (SUPERVISOR, ["aiodocker", "cryptography.x509", "email", "numpy", "yaml"]),
     ],
 )
 def test_startup_does_not_import_slow_modules(code: str, unwanted: list[str]) -> None:

@@ -127,9 +127,22 @@ def test_unsupported_san_types_are_omitted() -> None:
     assert names.alternatives == ("a@b.example", "::1")
 
 
-def test_teletex_string_is_decoded_as_latin_1() -> None:
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Jxrg", _ASN1Type.T61String)])
-    assert names_of(der(name).replace(b"Jxrg", b"J\xf6rg")).common_name == "Jörg"
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        (_ASN1Type.T61String, "Jörg"),
+        (_ASN1Type.PrintableString, "*.io"),
+        (_ASN1Type.PrintableString, "a&bc"),
+    ],
+)
+def test_names_that_go_accepts_and_cryptography_rejects_are_read(
+    kind: _ASN1Type, text: str
+) -> None:
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "name", kind)])
+    irregular = der(name).replace(b"name", text.encode("latin-1"))
+    assert names_of(irregular).common_name == text
+    with pytest.raises(ValueError, match="error parsing asn1"):  # else ADR 36 is outdated
+        _ = x509.load_der_x509_certificate(irregular).subject
 
 
 VALID_DER = der(named((NameOID.COMMON_NAME, "jane")), x509.DNSName("host"))
