@@ -11,9 +11,10 @@ from typing import Final
 from pybernetes.client.leader import Elected
 from pybernetes.component.metrics import CONTENT_TYPE
 from pybernetes.component.rpc.progress import Progress
+from pybernetes.formats.http1 import HttpError
 from pybernetes.machinery.errors import TooManyRequests, Unavailable
 from pybernetes.transport.http.reply import Reply
-from pybernetes.transport.http.request import HttpError, Request
+from pybernetes.transport.http.request import Request
 
 from .caches import Caches
 

@@ -12,8 +12,9 @@ import msgspec
 import pytest
 
 from pybernetes.api.networking_v1 import Ingress
+from pybernetes.formats.http1 import HttpError
 from pybernetes.machinery.resource import Json
-from pybernetes.services.proxy.core.gateway.messages import HttpError, Request
+from pybernetes.services.proxy.core.gateway.messages import Request
 from pybernetes.services.proxy.core.gateway.model import Certificate, Rule
 from pybernetes.services.proxy.core.gateway.routing import Router
 from pybernetes.services.proxy.core.routes.ingress import compile_ingress, merge

@@ -10,11 +10,11 @@ from urllib.parse import urlencode
 
 import orjson
 
+from pybernetes.formats.http1 import SWITCHING_PROTOCOLS, HttpError
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import wire
-from pybernetes.services.apiserver.backends.upstream import SWITCHING
 from pybernetes.streaming import sockets
 from pybernetes.transport import pipes
 from pybernetes.transport.http import request as http
@@ -100,7 +100,7 @@ class Call:
                 await refuse(self._reply, status)
                 return True
             return await self._forward()
-        except (OSError, Unavailable, http.HttpError) as error:  # on either side
+        except (OSError, Unavailable, HttpError) as error:  # on either side
             if self._is_recorded:
                 return False
             problem = Unavailable(f"the fault proxy cannot reach the API server: {error!r}")
@@ -147,7 +147,7 @@ class Call:
         """Read the objects of a stale streaming list. Raises Unavailable."""
         sending = self._session.upstream.send("GET", *self._target_and_fields("list"), b"")
         async with sending as answer:
-            body = b"".join([chunk async for chunk in answer.exchange.body(answer.head)])
+            body = b"".join([chunk async for chunk in answer.exchange.body()])
         if answer.head.status != 200:
             raise Unavailable(messages.content_of(body).message)
         self._initial_events = messages.initial_events(body)
@@ -161,7 +161,7 @@ class Call:
             head, body = answer.head, None
             is_watch = self.request.verb == "watch" and head.status == 200
             if not is_watch and head.size is not None and head.size <= BODY_BYTES_MAX:
-                body = b"".join([chunk async for chunk in answer.exchange.body(head)])
+                body = b"".join([chunk async for chunk in answer.exchange.body()])
             self._record(head.status, self._content(head.status, body))
             if self._action == "kill_after" and not session.ended.is_set():
                 session.kill()
@@ -173,7 +173,7 @@ class Call:
             self._in_flight.close()  # an idle operator has open streams
             if is_watch:
                 await self._relay_watch(answer)
-            elif head.status == SWITCHING:
+            elif head.status == SWITCHING_PROTOCOLS:
                 await self._relay_upgraded(answer)
             else:
                 await self._relay_body(answer)
@@ -210,7 +210,7 @@ class Call:
     async def _relay_body(self, answer: Response) -> None:
         head = answer.head
         self._reply.start(head.status, end_to_end(head.fields), head.size)
-        async with aclosing(answer.exchange.body(head)) as chunks:
+        async with aclosing(answer.exchange.body()) as chunks:
             async for chunk in chunks:
                 await self._reply.write(chunk)
         self._reply.end()
@@ -221,7 +221,7 @@ class Call:
         relay = WatchRelay(
             self.request, session.faults, session.log, session.activity, is_protobuf=is_protobuf
         )
-        chunks = answer.exchange.body(answer.head)
+        chunks = answer.exchange.body()
         if not self._is_socket_watch:
             self._reply.start(answer.head.status, fields)
             await relay.run(self._initial_events, chunks, self._reply.write)

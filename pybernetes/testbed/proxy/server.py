@@ -16,6 +16,7 @@ from pybernetes.client import kubeconfig as kubeconfigs
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import SystemClock
 from pybernetes.formats import yaml_values
+from pybernetes.formats.http1 import HttpError
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import GRPC, Front
@@ -189,7 +190,7 @@ class FaultProxy:
         if asked.header("content-type").encode().startswith(GRPC):
             return await self._refuse_grpc(asked, reply)
         if len(self._calls) >= CALLS_MAX:
-            raise http.HttpError(503, "the fault proxy has too many requests in progress")
+            raise HttpError(503, "the fault proxy has too many requests in progress")
         body = await asked.read(BODY_BYTES_MAX)
         if not session.ended.is_set():
             call = Call(session, asked, body, reply)

@@ -11,8 +11,9 @@ from typing import Final
 from pybernetes.client.kubeconfig import Access
 from pybernetes.component.tls import client_ssl_context
 from pybernetes.component.trust import client_context
+from pybernetes.formats.http1 import SWITCHING_PROTOCOLS
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.apiserver.backends.upstream import SWITCHING, Exchange, Head
+from pybernetes.services.apiserver.backends.upstream import Exchange, Head
 from pybernetes.transport.pipes import StreamPipe
 
 CONNECT_S: Final = 30.0
@@ -91,7 +92,7 @@ class Upstream:
                 await exchange.send_request(target, fields, body)
                 head = await exchange.head()
             yield Response(head, exchange, connection)
-            is_kept = exchange.is_reusable and head.status != SWITCHING
+            is_kept = exchange.is_reusable and head.status != SWITCHING_PROTOCOLS
         finally:
             if is_kept and len(self._idle) < IDLE_MAX:
                 connection.idle_since = time.monotonic()

@@ -10,6 +10,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Protocol, cast
 
+from pybernetes.formats.http1 import HttpError
+
 from ..anonymous import AnonymousConnections
 from ..closed import CLOSED
 from ..log import get_logger
@@ -18,7 +20,7 @@ from .http1_reply import Http1Duplex, Http1Reply
 from .limits import HttpLimits
 from .parser import RequestParser
 from .reply import WRITE_BUFFER_BYTES, Disconnected, Handler
-from .request import NO_BODY, Body, HttpError, Request
+from .request import NO_BODY, Body, Request
 
 log = get_logger("http")
 

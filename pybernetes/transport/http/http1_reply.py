@@ -4,10 +4,11 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final, Protocol
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.primitives.memo import memoized
 
 from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Fields, reason
-from .request import HttpError, Request
+from .request import Request
 
 JOINED_BYTES_MAX: Final = 64 << 10
 """A body up to this size is concatenated with its headers and sent in one write."""
@@ -169,7 +170,7 @@ class Http1Reply:
         if self.is_started:
             connection.abort()
             return
-        body = error.text.encode() + b"\n"
+        body = error.reason.encode() + b"\n"
         framing = b"Content-Length: %d\r\n" % len(body)
         head = self._head(error.status, _TEXT, framing)
         self.is_ended = True

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final, Protocol
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.primitives.memo import memoized
 
 from ..engine import ErrorCode
@@ -11,7 +12,7 @@ from ..http2 import ServerStream
 from ..log import get_logger
 from .limits import HttpLimits
 from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Duplex, Fields, Handler
-from .request import NO_BODY, Body, Headers, HttpError, Request
+from .request import NO_BODY, Body, Headers, Request
 
 log = get_logger("http")
 
@@ -266,7 +267,7 @@ class Http2Exchange:
         if self.is_started:
             self._stream.reset(ErrorCode.INTERNAL_ERROR)
             return
-        body = error.text.encode() + b"\n"
+        body = error.reason.encode() + b"\n"
         head = self._head(error.status, (("content-type", "text/plain; charset=utf-8"),))
         self.is_ended = True
         self._stream.respond(head, end=self._is_head)

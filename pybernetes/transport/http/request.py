@@ -1,9 +1,11 @@
 """A request, the same for HTTP/1.1 and HTTP/2."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, Protocol, TypeVar, overload
 from urllib.parse import parse_qsl, unquote
+
+from pybernetes.formats.http1 import HttpError
 
 from ..peer import Peer
 
@@ -13,23 +15,13 @@ FIELDS_MAX: Final = 1_000
 """Maximum number of query parameters."""
 
 
-class HttpError(Exception):
-    """An error that becomes a response with a status code and a one-line message."""
-
-    def __init__(self, status: int, text: str) -> None:
-        super().__init__(text)
-        self.status = status
-        self.text = text
-
-
 class Headers(Mapping[str, str]):
     """Case-insensitive request headers; the values of repeated headers are joined."""
 
-    __slots__ = ("_derived", "_fields", "_pairs")
+    __slots__ = ("_fields", "_pairs")
 
     def __init__(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         """The names in `pairs` must be lower case."""
-        self._derived: dict[Any, Any] = {}
         self._pairs = list(pairs)
         self._fields: dict[bytes, bytes] = dict(self._pairs)
         if len(self._fields) != len(self._pairs):
@@ -43,16 +35,6 @@ class Headers(Mapping[str, str]):
             name: (b"; " if name == b"cookie" else b", ").join(values)
             for name, values in joined.items()
         }
-
-    def once(self, derive: "Callable[[Headers], T]") -> T:
-        """Return `derive(self)`, computed once and cached.
-
-        The requests of one connection may share their headers, and so this cache.
-        """
-        cached: T | None = self._derived.get(derive)
-        if cached is None:
-            cached = self._derived[derive] = derive(self)
-        return cached
 
     @property
     def fields(self) -> Mapping[bytes, bytes]:

@@ -20,8 +20,10 @@ from wsproto.events import (
 )
 from wsproto.utilities import LocalProtocolError
 
+from pybernetes.formats.http1 import HttpError
+
 from .reply import Disconnected, Duplex, Reply
-from .request import HttpError, Request
+from .request import Request
 
 GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 VERSION: Final = "13"

@@ -1,41 +1,27 @@
 """One HTTP/1.1 exchange with a proxied backend, over any byte stream."""
 
-from collections.abc import AsyncGenerator, Sequence
-from dataclasses import field
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import contextmanager
 
-import httptools
-
+from pybernetes.formats.http1 import SWITCHING_PROTOCOLS, HttpError, ResponseReader
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.pipes import Pipe
 
-HEAD_BYTES_MAX = 64 << 10
-BODILESS = (204, 304)
-SWITCHING = 101
 
-
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Head:
     """The status and headers of a response."""
 
-    status: int = 0
-    fields: list[tuple[str, str]] = field(default_factory=list)
-
-    @property
-    def size(self) -> int | None:
-        """The Content-Length, if known."""
-        fields = {name.lower(): value for name, value in self.fields}
-        size = fields.get("content-length", "")
-        return int(size) if size.isdecimal() and "transfer-encoding" not in fields else None
+    status: int
+    fields: list[tuple[str, str]]
+    """Without the framing headers, Connection, and those that it names."""
+    size: int | None
+    """The Content-Length, if known."""
 
     @property
     def is_redirect(self) -> bool:
         return self.status // 100 == 3 and any(key.lower() == "location" for key, _ in self.fields)
-
-    @property
-    def is_interim(self) -> bool:
-        """Whether this is a 1xx response that precedes the final one."""
-        return 100 <= self.status < 200 and self.status != SWITCHING
 
 
 class Exchange:
@@ -44,21 +30,16 @@ class Exchange:
     def __init__(self, pipe: Pipe, method: str) -> None:
         self._pipe = pipe
         self._method = method
-        self._parser = httptools.HttpResponseParser(self)
-        self._head = Head()
-        self._heads: list[Head] = []
-        self._pieces: list[bytes] = []
-        self._is_complete = False
-        self._head_bytes = 0
+        self._reader = ResponseReader()
+        self.has_response = False
+        """Whether any response bytes have arrived."""
         self.is_reusable = False
         """The response is complete and the connection can be reused (keep-alive)."""
-        self.rest = b""
-        """Bytes received after the headers of a 101 Switching Protocols response."""
 
     @property
-    def has_response(self) -> bool:
-        """Whether any response bytes have arrived."""
-        return self._head_bytes > 0
+    def rest(self) -> bytes:
+        """Bytes received after the headers of a 101 Switching Protocols response."""
+        return self._reader.pending
 
     async def send_request(
         self, target: str, fields: Sequence[tuple[str, str]], body: bytes = b""
@@ -73,68 +54,43 @@ class Exchange:
 
     async def head(self) -> Head:
         """Return the final response's head. Raises Unavailable without one, or Disconnected."""
-        while True:
-            while self._heads:
-                response_head = self._heads.pop(0)
-                if not response_head.is_interim:
-                    return response_head
-            data = await self._pipe.read()
-            if not data:
-                raise Unavailable("error trying to reach service: EOF")
-            self._head_bytes += len(data)
-            self._feed(data)
-            if self._head_bytes > HEAD_BYTES_MAX and not self._heads:
-                raise Unavailable("error trying to reach service: response headers too large")
+        reader, status = self._reader, 0
+        with _parsing():
+            while status < 200 and status != SWITCHING_PROTOCOLS:
+                if not await self._receive():
+                    raise Unavailable("error trying to reach service: EOF")
+                self.has_response = True
+                status = reader.read_head(self._method.encode())
+        fields = [(name.decode("latin-1"), _text(value)) for name, value in reader.end_to_end()]
+        return Head(status, fields, reader.length)
 
-    async def body(self, head: Head) -> AsyncGenerator[bytes, None]:
+    async def body(self) -> AsyncGenerator[bytes, None]:
         """Yield the response body. Raises Unavailable if it is truncated, or Disconnected."""
-        if self._method == "HEAD" or head.status in BODILESS:
-            return
-        is_framed = any(
-            name.lower() in ("content-length", "transfer-encoding") for name, _ in head.fields
-        )
-        while True:
-            chunks, self._pieces = self._pieces, []
-            for chunk in chunks:
+        reader = self._reader
+        while not reader.is_complete:
+            if not await self._receive():
+                if reader.ends_with_connection:
+                    return
+                raise Unavailable("error trying to reach service: unexpected EOF")
+            with _parsing():
+                chunk = reader.read_body()
+            if chunk:
                 yield chunk
-            if self._is_complete:
-                return
-            data = await self._pipe.read()
-            if not data:
-                if is_framed:
-                    raise Unavailable("error trying to reach service: unexpected EOF")
-                return
-            self._feed(data)
+        self.is_reusable = reader.keeps_alive and not reader.pending
 
-    def _feed(self, data: bytes) -> None:
-        try:
-            self._parser.feed_data(data)
-        except httptools.HttpParserUpgrade as upgrade:
-            self.rest = data[upgrade.args[0] :]
-        except httptools.HttpParserError as error:
-            self.is_reusable = False
-            if not self._is_complete:  # ignore garbage after a complete response
-                text = f"error trying to reach service: malformed HTTP response: {error}"
-                raise Unavailable(text) from None
+    async def _receive(self) -> bool:
+        """Wait for unparsed bytes; return False at EOF."""
+        self._reader.pending = self._reader.pending or await self._pipe.read()
+        return bool(self._reader.pending)
 
-    # --- called by the parser ---
 
-    def on_header(self, name: bytes, value: bytes) -> None:
-        self._head.fields.append((name.decode("latin-1"), _text(value)))
-
-    def on_headers_complete(self) -> None:
-        self._head.status = self._parser.get_status_code()
-        self._heads.append(self._head)
-        self._head = Head()
-
-    def on_body(self, data: bytes) -> None:
-        self._pieces.append(data)
-
-    def on_message_complete(self) -> None:
-        """Mark the response as complete, unless it was an interim one."""
-        status = self._parser.get_status_code()
-        self._is_complete = not 100 <= status < 200 or status == SWITCHING
-        self.is_reusable = self._is_complete and self._parser.should_keep_alive()
+@contextmanager
+def _parsing() -> Iterator[None]:
+    try:
+        yield
+    except HttpError as error:
+        text = f"error trying to reach service: malformed HTTP response: {error}"
+        raise Unavailable(text) from None
 
 
 def _text(value: bytes) -> str:

@@ -153,7 +153,7 @@ class Extension(Proxying):
                 exchange = Exchange(pipe, method)
                 await exchange.send_request(path, [*fields, *self.identity()])
                 head = await exchange.head()
-                body = b"".join([chunk async for chunk in exchange.body(head)])
+                body = b"".join([chunk async for chunk in exchange.body()])
         except TimeoutError:
             raise errors.Timeout("the aggregated API server timed out") from None
         except Disconnected as error:

@@ -22,7 +22,6 @@ from pybernetes.primitives.memo import BoundedCache, memoized, size_of
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.query import Query
-from pybernetes.transport.http.request import Headers
 
 from ..auth import impersonation
 from ..auth.authn import User
@@ -41,7 +40,7 @@ from ..operations import Operations, Target
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions
 from ..wire.messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
-from ..wire.negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
+from ..wire.negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, form
 from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
@@ -75,30 +74,6 @@ class _Route:
     """None if no such resource is served."""
     warning: str = ""
     """A deprecation warning, added to every response."""
-
-
-@dataclass(frozen=True, slots=True)
-class _ResponseOptions:
-    """Response options derived from the request headers."""
-
-    impersonates: bool
-    is_interactive: bool
-    """The client is an interactive tool, such as curl or a browser."""
-
-
-def _response_options(headers: Headers) -> _ResponseOptions:
-    agent = headers.get("user-agent", "")
-    return _ResponseOptions(
-        impersonation.is_requested(headers.fields), agent.startswith(_INTERACTIVE_AGENTS)
-    )
-
-
-def _accepted_form(headers: Headers) -> Form:
-    return form(headers.get("accept", ""), TABLE, PARTIAL, PARTIAL_LIST)
-
-
-def _accepted_stream_form(headers: Headers) -> Form:
-    return form(headers.get("accept", ""), TABLE, PARTIAL, PARTIAL_LIST, streams=True)
 
 
 class Handler:
@@ -221,7 +196,7 @@ class Handler:
             raise
         if self._auditor is not None:
             self._auditor.begin(request, user, access, version)
-        if headers.once(_response_options).impersonates:
+        if impersonation.is_requested(headers.fields):
             return await self._filters.impersonate(user, headers, access)
         return user
 
@@ -383,7 +358,7 @@ class Handler:
     def _renderer(
         self, target: Target, request: Request, *conversions: str, streams: bool = False
     ) -> Renderer:
-        negotiated = request.headers.once(_accepted_stream_form if streams else _accepted_form)
+        negotiated = form(request.header("accept"), TABLE, PARTIAL, PARTIAL_LIST, streams=streams)
         if negotiated.convert == TABLE and not _has_columns(target):
             negotiated = form(request.header("accept"), PARTIAL, PARTIAL_LIST, streams=streams)
         if negotiated.convert and negotiated.convert not in conversions:
@@ -427,7 +402,7 @@ def _is_pretty(request: Request) -> bool:
     """Return whether to pretty-print: by `?pretty`, or else by the user agent."""
     if "pretty" in request.query:
         return request.query.text("pretty") in _TRUE
-    return request.headers.once(_response_options).is_interactive
+    return request.header("user-agent").startswith(_INTERACTIVE_AGENTS)
 
 
 def _write_response(renderer: Renderer, written: Written) -> Response:

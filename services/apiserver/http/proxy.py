@@ -8,17 +8,18 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
 
+from pybernetes.formats.http1 import SWITCHING_PROTOCOLS, HttpError
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
-from pybernetes.transport.http.request import HttpError, split_target
+from pybernetes.transport.http.request import split_target
 from pybernetes.transport.pipes import Pipe, relay
 from pybernetes.transport.tasks import TaskGroup
 
 from ..backends import tls_pipe
 from ..backends.agents import Nodes
 from ..backends.resolving import Upstream, connected
-from ..backends.upstream import SWITCHING, Exchange, Head
+from ..backends.upstream import Exchange, Head
 from ..core.streams import proxying
 from ..core.streams.pages import page_of
 
@@ -65,7 +66,7 @@ class Proxying:
                     sending = tasks.create_task(_send_body(opening, pipe), name="proxy-body")
                     async with asyncio.timeout(HEAD_S):
                         head = await exchange.head()
-                    if head.status == SWITCHING and is_upgrade:
+                    if head.status == SWITCHING_PROTOCOLS and is_upgrade:
                         await _relay_upgraded(opening, head, exchange.rest, pipe)
                     else:
                         await self.relay_response(opening, prefix, head, exchange)
@@ -92,7 +93,7 @@ class Proxying:
         fields = proxying.response_fields(head.fields, prefix, hosts)
         reply.start(head.status, fields, head.size if page is None else None)
         try:
-            async with aclosing(exchange.body(head)) as chunks:
+            async with aclosing(exchange.body()) as chunks:
                 async for chunk in chunks:
                     for data in (chunk,) if page is None else page.feed(chunk):
                         await reply.write(data)
@@ -131,9 +132,7 @@ async def _send_body(opening: Opening, pipe: Pipe) -> None:
 async def _relay_upgraded(opening: Opening, head: Head, rest: bytes, pipe: Pipe) -> None:
     """Copy bytes in both directions after an upgrade, until either side closes."""
     fields = [
-        (name, value)
-        for name, value in head.fields
-        if name.lower() not in ("connection", "upgrade", "date")
+        (name, value) for name, value in head.fields if name.lower() not in ("upgrade", "date")
     ]
     duplex = opening.raw(fields)
     if rest:

@@ -10,8 +10,9 @@ from typing import Final
 
 from pybernetes.component.trust import client_context
 from pybernetes.contracts.metrics_targets import Target
+from pybernetes.formats.http1 import HttpError
 from pybernetes.transport.http.reply import Disconnected, Reply
-from pybernetes.transport.http.request import HttpError, Request
+from pybernetes.transport.http.request import Request
 
 from .responses import RequestError
 

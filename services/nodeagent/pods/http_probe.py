@@ -1,8 +1,7 @@
 """The HTTP GET of a probe or a hook, as the kubelet sends it.
 
-Implemented on raw sockets because only the status matters; a client library would cost every node
-agent 100 ms and 10 MiB. llhttp would fail healthy containers for sloppy headers, such as a
-repeated Content-Length. Source: Kubernetes, pkg/probe/http/http.go and request.go.
+A client library would cost every node agent 100 ms and 10 MiB.
+Source: Kubernetes, pkg/probe/http/http.go and request.go.
 """
 
 import asyncio
@@ -10,12 +9,12 @@ import os
 import re
 import ssl
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 from urllib.parse import quote, urljoin
 
 from pybernetes.api.core_v1 import HTTPGetAction
 from pybernetes.component.trust import insecure_context
+from pybernetes.formats.http1 import HttpError, ResponseReader
 from pybernetes.formats.urls import urlsplit
 from pybernetes.primitives.dataclass import dataclass
 
@@ -31,7 +30,6 @@ REDIRECT_CHARACTERS_MAX: Final = 16 << 10
 """Differs: a redirect between longer URLs is not followed, since `urljoin` keeps the last 128."""
 INFORMATIONAL: Final = frozenset(range(100, 200)) - {101}
 """The statuses that precede the final response."""
-BODILESS: Final = frozenset((*range(100, 200), 204, 304))
 _STATUS_LINE: Final = re.compile(r"HTTP/([0-9]\.[0-9]) +([0-9]{3})(?: .*)?")
 _FIELD: Final = re.compile(r"([-!#$%&'*+.^_`|~0-9A-Za-z ]+):([^\x00-\x08\x0a-\x1f\x7f]*)")
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
@@ -60,10 +58,7 @@ class Response:
     """The parts of an HTTP response that probes use."""
 
     status: int
-    location: str
-    body_bytes: int | None
-    """The Content-Length; None if absent."""
-    is_chunked: bool = False
+    location: str = ""
     body: bytes = b""
     """The start of the body."""
 
@@ -98,7 +93,13 @@ async def get(
     except ssl.SSLError as error:
         error_type = NotSecure if error.reason in NOT_TLS_REASONS else ProbeError
         raise error_type(f'Get "{url}": {_describe_error(error, url)}') from error
-    except (OSError, ValueError, asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
+    except (
+        OSError,
+        ValueError,
+        asyncio.IncompleteReadError,
+        HttpError,
+        asyncio.LimitOverrunError,
+    ) as error:
         raise_if_exhausted(error)
         raise ProbeError(f'Get "{url}": {_describe_error(error, url)}') from error
     raise ProbeError(f'Get "{url}": stopped after {REDIRECTS_MAX} redirects')
@@ -131,17 +132,7 @@ async def _request(socket_for: SocketFor, url: str, headers: dict[str, str]) -> 
         lines += [f"{name}: {value}" for name, value in ({"Host": parts.netloc} | headers).items()]
         if not writer.is_closing():  # uvloop refuses a write after a reset
             writer.write("\r\n".join([*lines, "Connection: close", "", ""]).encode())
-        response = await _read_head(reader)
-        while response.status in INFORMATIONAL:
-            response = await _read_head(reader)
-        with suppress(OSError):  # the status is already known
-            if response.is_chunked:
-                body = await _read_chunks(reader)
-            else:
-                body = await _read_body(reader, response.body_bytes)
-            if response.status in WARNING:
-                response = replace(response, body=body)
-        return response
+        return await _read_response(reader)
     finally:
         await _close(writer)
 
@@ -157,28 +148,30 @@ async def _close(writer: asyncio.StreamWriter) -> None:
             writer.transport.abort()
 
 
-async def _read_body(reader: asyncio.StreamReader, size: int | None) -> bytes:
-    """Read a body, up to BODY_BYTES_MAX."""
-    limit = BODY_BYTES_MAX if size is None else min(size, BODY_BYTES_MAX)
-    data = b""
-    while len(data) < limit and (chunk := await reader.read(limit - len(data))):
-        data += chunk
-    return data
-
-
-async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
-    data = b""
-    with suppress(ValueError):  # the body was truncated
-        while (size := int((await reader.readline()).partition(b";")[0], 16)) > 0:
-            data += await _read_body(reader, size)
-            if len(data) >= BODY_BYTES_MAX:
+async def _read_response(stream: asyncio.StreamReader) -> Response:
+    status, head = await _read_head(stream)
+    while status in INFORMATIONAL:
+        status, head = await _read_head(stream)
+    if status < 200:
+        return Response(status)
+    reader, body = ResponseReader(head_bytes_max=len(head)), b""
+    reader.pending = head
+    reader.read_head(b"GET")
+    with suppress(OSError, HttpError):  # the status is already known
+        while not reader.is_complete and len(body) < BODY_BYTES_MAX:
+            reader.pending = await stream.read(BODY_BYTES_MAX)
+            if not reader.pending:
                 break
-            await reader.readline()
-    return data[:BODY_BYTES_MAX]
+            body += reader.read_body()
+    location = dict(reader.headers).get(b"location", b"").decode("latin-1")
+    return Response(status, location, body[:BODY_BYTES_MAX])
 
 
-async def _read_head(reader: asyncio.StreamReader) -> Response:
-    """Read a head, whose lines may also end in a bare LF. Raises ValueError where Go fails."""
+async def _read_head(reader: asyncio.StreamReader) -> tuple[int, bytes]:
+    """Read a head as leniently as Go; return its status and a strict form. Raises ValueError.
+
+    llhttp would fail healthy containers for a bare LF, a folded line or a repeated Content-Length.
+    """
     first = await _read_line(reader)
     if not (status := _STATUS_LINE.fullmatch(first)):
         raise ValueError(f'malformed HTTP response "{first}"')
@@ -191,14 +184,14 @@ async def _read_head(reader: asyncio.StreamReader) -> Response:
             lines[-1] += f" {line.strip()}"
         else:
             lines.append(line)
-    return _parse_head(status[1], int(status[2]), lines)
+    return int(status[2]), _strict_head(status[1], status[2], lines)
 
 
 async def _read_line(reader: asyncio.StreamReader) -> str:
     return (await reader.readuntil(b"\n"))[:-1].removesuffix(b"\r").decode("latin-1")
 
 
-def _parse_head(version: str, status: int, lines: list[str]) -> Response:
+def _strict_head(version: str, status: str, lines: list[str]) -> bytes:
     fields: dict[str, list[str]] = {}
     for line in lines:
         if line[0] == " " or not (field := _FIELD.fullmatch(line)):
@@ -211,9 +204,9 @@ def _parse_head(version: str, status: int, lines: list[str]) -> Response:
     if "content-length" in fields and not size.isdecimal():
         raise ValueError(f'bad Content-Length "{size}"')
     location = fields.get("location", [""])[0]
-    if status in BODILESS:
-        return Response(status, location, 0)
-    return Response(status, location, int(size) if size else None, bool(encodings))
+    framing = "transfer-encoding: chunked" if encodings else size and f"content-length: {size}"
+    head = (f"HTTP/1.1 {status} -", f"location: {location}", *filter(None, [framing]), "\r\n")
+    return "\r\n".join(head).encode("latin-1")
 
 
 def _describe_error(error: Exception, url: str) -> str:

@@ -135,7 +135,7 @@ class NoProber(Prober):
         self, action: HTTPGetAction, ip: str, port: int, agent: str
     ) -> http_probe.Response:
         http_probe.headers_of(action, http_probe.url_of(action, ip, port))
-        return http_probe.Response(HTTPStatus.OK, location="", body_bytes=0)
+        return http_probe.Response(HTTPStatus.OK)
 
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
         return True, ""

@@ -5,9 +5,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from pybernetes.formats.http1 import Fields, HttpError
+
 from ..core.gateway import access, filters
 from ..core.gateway.access import Denied
-from ..core.gateway.messages import NOT_FORWARDED, Fields, HttpError, Origin, Request, Response
+from ..core.gateway.messages import NOT_FORWARDED, Origin, Request, Response
 from ..core.gateway.model import Access, BasicAuth, ExternalAuth, ExternalRef, Rule
 from ..core.gateway.routing import Router
 from ..core.gateway.variables import Routed

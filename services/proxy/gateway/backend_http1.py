@@ -4,8 +4,17 @@ import asyncio
 from time import monotonic
 from typing import cast
 
+from pybernetes.formats.http1 import (
+    SWITCHING_PROTOCOLS,
+    Fields,
+    HttpError,
+    ResponseReader,
+    format_chunk,
+    format_last_chunk,
+)
+
 from ..core.gateway import http1
-from ..core.gateway.messages import SWITCHING_PROTOCOLS, Fields, HttpError, Request, Response
+from ..core.gateway.messages import HOP_BY_HOP, Request, Response, trailers_of
 from . import tcp
 from .peers import Connection, ResponseSink
 
@@ -28,7 +37,7 @@ class Http1Backend(asyncio.Protocol):
         self._connections = connections
         self._idle_s = idle_s
         self._transport = cast("asyncio.Transport", None)
-        self._reader = http1.ResponseReader()
+        self._reader = ResponseReader(HOP_BY_HOP)
         self._exchange: ResponseSink | None = None
         self._method = b""
         self._is_chunked = False
@@ -66,13 +75,13 @@ class Http1Backend(asyncio.Protocol):
     def send(self, data: bytes) -> None:
         """Send a chunk of the body."""
         if self.is_usable:
-            self._transport.write(http1.format_chunk(data) if self._is_chunked else data)
+            self._transport.write(format_chunk(data) if self._is_chunked else data)
 
     def finish(self, trailers: Fields) -> None:
         """End the request."""
         self._is_sent = True
         if self._is_chunked and self.is_usable:
-            self._transport.write(http1.format_last_chunk(trailers))
+            self._transport.write(format_last_chunk(trailers))
 
     def pause_reading(self) -> None:
         """Stop reading the response."""
@@ -124,7 +133,7 @@ class Http1Backend(asyncio.Protocol):
         try:
             response = None
             if reader.is_complete:
-                response = reader.read_head(self._method)
+                response = http1.read_response(reader, self._method)
                 if response is not None and response.status < 200:
                     response = self._after_interim(exchange, response)
                 if response is None:
@@ -144,7 +153,7 @@ class Http1Backend(asyncio.Protocol):
             exchange.response_data(body)
         if reader.is_complete and self._exchange is exchange:
             self._complete()
-            exchange.response_end(trailers)
+            exchange.response_end(trailers_of(trailers))
 
     def _after_interim(self, exchange: ResponseSink, response: Response | None) -> Response | None:
         """Forward 1xx responses; return the final one if it has arrived."""
@@ -154,7 +163,7 @@ class Http1Backend(asyncio.Protocol):
                 exchange.switched(response, self._transport, self._reader.pending)
                 return None
             exchange.response_head(response, b"", False)
-            response = self._reader.read_head(self._method)
+            response = http1.read_response(self._reader, self._method)
         return response
 
     def _complete(self) -> None:

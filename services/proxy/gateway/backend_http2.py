@@ -4,6 +4,7 @@ import asyncio
 from time import monotonic
 from typing import Any, Final
 
+from pybernetes.formats.http1 import HEAD_BYTES_MAX, HEADERS_MAX, Fields, HttpError
 from pybernetes.transport.engine import (
     DataReceived,
     ErrorCode,
@@ -16,8 +17,8 @@ from pybernetes.transport.engine import (
 from pybernetes.transport.http2_client import ClientConnection, ClientStream
 from pybernetes.transport.limits import Limits
 
-from ..core.gateway import http1, http2
-from ..core.gateway.messages import Fields, HttpError, Request, trailers_of
+from ..core.gateway import http2
+from ..core.gateway.messages import Request, trailers_of
 from .peers import Connection, ResponseSink
 
 STREAMS_MAX: Final = 100
@@ -27,8 +28,8 @@ LIMITS: Final = Limits(
     streams_max=STREAMS_MAX,
     stream_window_bytes=WINDOW_BYTES,
     connection_window_bytes=STREAMS_MAX * WINDOW_BYTES,  # a slow stream never blocks the others
-    header_bytes_max=http1.HEAD_BYTES_MAX,
-    headers_max=http1.HEADERS_MAX,
+    header_bytes_max=HEAD_BYTES_MAX,
+    headers_max=HEADERS_MAX,
     keepalive_s=None,  # gRPC servers close connections that ping often
 )
 

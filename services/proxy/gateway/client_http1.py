@@ -4,16 +4,19 @@ import asyncio
 from time import monotonic
 from typing import Final, cast
 
-from ..core.gateway import http1
-from ..core.gateway.messages import (
+from pybernetes.formats.http1 import (
     BODILESS,
+    CHUNKED,
     CONTINUE,
     Fields,
     HttpError,
-    Origin,
-    Request,
-    Response,
+    RequestReader,
+    format_chunk,
+    format_last_chunk,
 )
+
+from ..core.gateway import http1
+from ..core.gateway.messages import NOT_FORWARDED, Origin, Request, Response, trailers_of
 from . import tcp
 from .client_http2 import Http2Client
 from .dispatch import dispatch, refuse
@@ -36,7 +39,7 @@ class Http1Client(asyncio.Protocol):
         self._site = site
         self._origin = origin
         self._transport = cast("asyncio.Transport", None)
-        self._reader = http1.RequestReader()
+        self._reader = RequestReader(NOT_FORWARDED)
         self._is_new = True
         self._is_responding = False
         self._is_advancing = False
@@ -95,7 +98,7 @@ class Http1Client(asyncio.Protocol):
                     break
                 else:
                     has_started = reader.head_bytes
-                    if (request := reader.read_head()) is not None:
+                    if (request := http1.read_request(reader)) is not None:
                         self._begin(request)
                     elif not has_started:
                         self._since_s = monotonic()
@@ -130,7 +133,7 @@ class Http1Client(asyncio.Protocol):
         self._is_responding = True
         dispatch(self._gateway, self._site.router, self, self._origin, request, body, is_end)
         if reader.trailers and self.exchange is not None:
-            self.exchange.request_end(reader.trailers)
+            self.exchange.request_end(trailers_of(reader.trailers))
 
     def _forward_body(self) -> None:
         reader = self._reader
@@ -138,7 +141,7 @@ class Http1Client(asyncio.Protocol):
         if data and self.exchange is not None:
             self.exchange.request_data(data)
         if reader.is_complete and self.exchange is not None:
-            self.exchange.request_end(reader.trailers)
+            self.exchange.request_end(trailers_of(reader.trailers))
 
     def _refuse(self, error: HttpError) -> None:
         """Close the connection after a parse error or timeout, with an error response if
@@ -177,11 +180,11 @@ class Http1Client(asyncio.Protocol):
             elif is_http_10:
                 self._is_last = True
             else:
-                self._is_chunked, body = True, http1.format_chunk(body)
+                self._is_chunked, body = True, format_chunk(body)
         if length is not None:
             hop = b"Content-Length: %d\r\n" % length
         else:
-            hop = http1.CHUNKED if self._is_chunked else b""
+            hop = CHUNKED if self._is_chunked else b""
         if self._is_last or self._awaits_continue:  # the client may or may not still send the body
             self._is_last = True
             hop += b"Connection: close\r\n"
@@ -193,12 +196,12 @@ class Http1Client(asyncio.Protocol):
 
     def send(self, data: bytes) -> None:
         """Send a chunk of the body."""
-        self._write(http1.format_chunk(data) if self._is_chunked else data)
+        self._write(format_chunk(data) if self._is_chunked else data)
 
     def finish(self, trailers: Fields) -> None:
         """End the response."""
         if self._is_chunked:
-            self._write(http1.format_last_chunk(trailers))
+            self._write(format_last_chunk(trailers))
         self._responded()
 
     def interrupt(self, error: HttpError) -> None:

@@ -4,20 +4,12 @@ import asyncio
 from dataclasses import replace
 from typing import Final
 
+from pybernetes.formats.http1 import BODILESS, Fields, HttpError
 from pybernetes.transport.engine import ErrorCode, Event, NGH2Error, TrailersReceived
 from pybernetes.transport.http2 import ServerConnection, ServerStream
 
 from ..core.gateway import http2
-from ..core.gateway.messages import (
-    BODILESS,
-    Fields,
-    HttpError,
-    Origin,
-    Request,
-    Response,
-    grpc_status,
-    trailers_of,
-)
+from ..core.gateway.messages import Origin, Request, Response, grpc_status, trailers_of
 from .backend_http2 import LIMITS
 from .dispatch import dispatch, refuse
 from .peers import RequestSink

@@ -5,9 +5,10 @@ from time import monotonic
 from typing import Final
 
 from pybernetes.component.logs import get_logger
+from pybernetes.formats.http1 import HttpError
 
 from ..core.gateway import filters
-from ..core.gateway.messages import HttpError, Origin, Request, error_response
+from ..core.gateway.messages import Origin, Request, error_response
 from ..core.gateway.model import Rule
 from ..core.gateway.routing import Router
 from ..core.gateway.variables import Routed

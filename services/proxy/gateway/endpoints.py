@@ -13,11 +13,11 @@ from weakref import WeakValueDictionary
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer
 from pybernetes.component.logs import get_logger
+from pybernetes.formats.http1 import HttpError
 from pybernetes.machinery import well_known
 
 from ..core.balancer import Balancer, Load
 from ..core.gateway.endpoints import backends_of, external_backends
-from ..core.gateway.messages import HttpError
 from ..core.gateway.model import ExternalRef, ServicePortRef
 from ..core.outliers import Outliers
 from ..core.table import Backend, Front, Inconsistent, Route

@@ -6,15 +6,10 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
+from pybernetes.formats.http1 import CONTINUE, Fields, HttpError
+
 from ..core.gateway.filters import changed_headers
-from ..core.gateway.messages import (
-    CONTINUE,
-    Fields,
-    HttpError,
-    Request,
-    Response,
-    error_response,
-)
+from ..core.gateway.messages import Request, Response, error_response
 from ..core.gateway.model import Rule, Target
 from ..core.table import Backend
 from .endpoints import TRIES_MAX

@@ -4,7 +4,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from ..core.gateway.messages import Fields, HttpError, Request, Response
+from pybernetes.formats.http1 import Fields, HttpError
+
+from ..core.gateway.messages import Request, Response
 
 
 class Connection(Protocol):

@@ -6,10 +6,11 @@ from time import monotonic
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.logs import get_logger
+from pybernetes.formats.http1 import Fields, HttpError
 
 from ..core.gateway import access, cors, sessions
 from ..core.gateway.access import Denied
-from ..core.gateway.messages import Fields, HttpError, Response, error_response
+from ..core.gateway.messages import Response, error_response
 from ..core.gateway.model import ExternalRef, Policy, Rule, Target
 from ..core.gateway.routing import Router
 from ..core.gateway.variables import Routed

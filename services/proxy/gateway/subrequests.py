@@ -2,7 +2,9 @@
 
 import asyncio
 
-from ..core.gateway.messages import Fields, HttpError, Response
+from pybernetes.formats.http1 import Fields, HttpError
+
+from ..core.gateway.messages import Response
 from .exchange import Exchange
 from .peers import RequestSink
 from .state import Gateway

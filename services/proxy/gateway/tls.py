@@ -8,11 +8,11 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.transport import key_pairs
 
 from ..core.gateway import client_hello
 from ..core.gateway.filters import pick_target
-from ..core.gateway.messages import HttpError
 from ..core.gateway.model import Certificate, Target
 from ..core.table import Backend
 from . import tcp

@@ -6,8 +6,9 @@ import secrets
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
+from pybernetes.formats.http1 import HttpError
+
 from ..core.gateway import passwords
-from ..core.gateway.messages import HttpError
 
 VERIFIED_MAX: Final = 4_096
 WAITING_MAX: Final = 64

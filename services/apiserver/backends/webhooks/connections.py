@@ -81,7 +81,7 @@ class PooledConnection:
             await exchange.send_request(call.target, call.fields, call.body)
             head = await exchange.head()
             chunks, size = [], 0
-            async for chunk in exchange.body(head):
+            async for chunk in exchange.body():
                 chunks.append(chunk)
                 size += len(chunk)
                 if size > RESPONSE_BYTES_MAX:

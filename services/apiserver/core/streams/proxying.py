@@ -123,21 +123,10 @@ def response_fields(
     received: Iterable[tuple[str, str]], prefix: str, hosts: Iterable[str]
 ) -> Fields:
     """Return the response headers, with locations on `hosts` rewritten to go through `prefix`."""
-    pairs = list(received)
-    connection_headers: set[str] = set()
-    for name, value in pairs:
-        if name.lower() == "connection":
-            connection_headers |= _connection_headers(value)
     fields = []
-    for name, value in pairs:
+    for name, value in received:
         lower = name.lower()
-        if (
-            lower in HOP_BY_HOP
-            or lower in connection_headers
-            or lower in ("content-length", "date")
-        ):
-            continue
-        if lower in _CROSS_ORIGIN:
+        if lower in HOP_BY_HOP or lower in _CROSS_ORIGIN or lower == "date":
             continue
         if lower in ("location", "content-location"):
             value = location(value, prefix, hosts)

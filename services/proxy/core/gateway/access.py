@@ -6,8 +6,10 @@ from collections.abc import Iterable
 from ipaddress import ip_address
 from typing import Final
 
+from pybernetes.formats.http1 import Fields, HttpError
+
 from . import variables
-from .messages import Fields, HttpError, Request, Response, value_of
+from .messages import Request, Response, value_of
 from .model import Access, BasicAuth, ExternalAuth
 from .variables import Routed
 

@@ -3,7 +3,9 @@
 import re
 from typing import Final
 
-from .messages import Fields, Request, value_of
+from pybernetes.formats.http1 import Fields
+
+from .messages import Request, value_of
 from .model import Cors
 
 _LABEL: Final = re.compile(r"[a-z0-9-]+")

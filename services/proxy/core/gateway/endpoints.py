@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from ipaddress import IPv4Address
 
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.formats.http1 import HttpError
 
 from ..endpoints import is_ready
 from ..table import TCP, Backend
-from .messages import HttpError
 from .model import ExternalRef
 
 

@@ -5,11 +5,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from pybernetes.formats.http1 import Fields, HttpError
 from pybernetes.primitives.memo import memoized
 
 from . import paths, variables
 from .hosts import parse_authority
-from .messages import HOP_BY_HOP, Fields, HttpError, Origin, Request, Response
+from .messages import HOP_BY_HOP, Origin, Request, Response
 from .model import HeaderChanges, Match, PathChange, Redirect, Rule, Target
 from .routing import path_groups
 

@@ -4,9 +4,8 @@ import re
 from collections.abc import Iterable
 from typing import Final, Generic, TypeVar
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.primitives.memo import memoized
-
-from .messages import HttpError
 
 T = TypeVar("T")
 

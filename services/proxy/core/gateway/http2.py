@@ -2,15 +2,9 @@
 
 from collections.abc import Iterable
 
-from .messages import (
-    HOP_BY_HOP,
-    NOT_FORWARDED,
-    Fields,
-    HttpError,
-    Request,
-    Response,
-    read_options,
-)
+from pybernetes.formats.http1 import Fields, HttpError
+
+from .messages import HOP_BY_HOP, NOT_FORWARDED, Request, Response, read_options
 
 Block = Iterable[tuple[bytes, bytes]]
 

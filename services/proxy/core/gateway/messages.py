@@ -9,7 +9,7 @@ from http import HTTPStatus
 from itertools import product
 from typing import Final, NamedTuple
 
-Fields = list[tuple[bytes, bytes]]
+from pybernetes.formats.http1 import Fields, HttpError, tokens
 
 HOP_BY_HOP: Final = frozenset(
     b"connection content-length http2-settings keep-alive proxy-connection te "
@@ -29,22 +29,11 @@ NOT_FORWARDED: Final = HOP_BY_HOP.union(
 )
 """Request headers that the gateway consumes, or does not accept from untrusted clients."""
 
-BODILESS: Final = (204, 304)
-CONTINUE, SWITCHING_PROTOCOLS = 100, 101
 REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
 
 _GRPC_STATUSES: Final = {401: 16, 403: 7, 404: 12, 408: 4, 413: 8, 431: 8, 504: 4}
 _GRPC_UNAVAILABLE_FOR: Final = (421, 429, 502, 503)
 _GRPC_INTERNAL, _GRPC_UNAVAILABLE = 13, 14
-
-
-class HttpError(Exception):
-    """An HTTP error response that the gateway generates itself."""
-
-    def __init__(self, status: int, reason: str) -> None:
-        super().__init__(reason)
-        self.status = status
-        self.reason = reason
 
 
 class Origin(NamedTuple):
@@ -108,11 +97,6 @@ def value_of(headers: Fields, name: bytes) -> bytes | None:
     """Return a header by its lower-case name; repeated values are joined with commas."""
     values = [value.rstrip(b" \t") for key, value in headers if key.lower() == name]
     return b",".join(values) if values else None
-
-
-def tokens(value: bytes) -> list[bytes]:
-    """Return the elements of a comma-separated header, in lower case."""
-    return [token.strip() for token in value.lower().split(b",")]
 
 
 def trailers_of(fields: Iterable[tuple[bytes, bytes]]) -> Fields:

@@ -4,9 +4,8 @@ import re
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.primitives.memo import memoized
-
-from .messages import HttpError
 
 PATH_BYTES_MAX: Final = 8_192
 """Also the longest header or query value that a regular expression is run on."""

@@ -7,11 +7,12 @@ from urllib.parse import parse_qsl, quote, unquote, unquote_to_bytes
 from weakref import WeakValueDictionary
 
 from pybernetes.formats import regexps
+from pybernetes.formats.http1 import HttpError
 from pybernetes.primitives.cached import cached_property
 
 from . import paths
 from .hosts import HostTable, parse_authority
-from .messages import HttpError, Request, value_of
+from .messages import Request, value_of
 from .model import Certificate, Listener, Match, Port, Rule, Target, ValueMatch, VirtualHost
 
 _ABSOLUTE_FORM: Final = re.compile(rb"https?://([^/?#]+)/?(.*)", re.IGNORECASE | re.DOTALL)

@@ -5,8 +5,10 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+from pybernetes.formats.http1 import HttpError
+
 from .hosts import parse_authority
-from .messages import HttpError, Origin, Request, value_of
+from .messages import Origin, Request, value_of
 
 EXPANDED_BYTES_MAX: Final = 64 << 10
 HOSTS: Final = ("host", "server_name", "http_host", "best_http_host")

@@ -1,7 +1,7 @@
 import asyncio
 from typing import Any
 
-from pybernetes.transport.http.request import HttpError
+from pybernetes.formats.http1 import HttpError
 
 INTERNAL_ERROR, CANCEL = 2, 8
 

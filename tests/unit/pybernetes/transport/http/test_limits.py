@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.transport.http.request import HttpError
+from pybernetes.formats.http1 import HttpError
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 POST = b"POST / HTTP/1.1\r\nHost: a\r\n"

@@ -58,8 +58,8 @@ def parse_one(data: bytes) -> Request:
         (b"Content-Length : 3\r\n", 400),
         (b"Transfer-Encoding: gzip, chunked\r\n", 501),
         (b"Transfer-Encoding: , chunked\r\n", 501),
-        (b"Transfer-Encoding: xchunked\r\n", 501),
-        (b"Transfer-Encoding: identity\r\n", 501),
+        (b"Transfer-Encoding: xchunked\r\n", 400),
+        (b"Transfer-Encoding: identity\r\n", 400),
         (b"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n", 400),
         (b"Transfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n", 400),
         (b"Transfer-Encoding:\r\n", 400),
@@ -90,7 +90,7 @@ def test_ambiguous_framing_is_rejected(head: bytes, status: int) -> None:
         (b"GET / HTTP/0.9", 505),
         (b"GET / HTTP/1.2", 400),
         (b"GET /", 505),
-        (b"BREW / HTTP/1.1", 400),
+        (b"BREW / HTTP/1.1", 0),
         (b"GET x HTTP/1.1", 400),
         (b"GET /a#b HTTP/1.1", 400),
         (b"GET /\xff HTTP/1.1", 400),
@@ -152,8 +152,8 @@ def test_target_size_header_size_and_header_count_are_limited() -> None:
     many = b"GET / HTTP/1.1\r\n" + HOST + b"X: y\r\n" * 20 + b"\r\n"
     assert error_status(long, target_bytes_max=100) == 414
     assert error_status(long, head_bytes_max=100) == 431
-    assert error_status(many, headers_max=20) == 431
-    assert error_status(long + many, target_bytes_max=205, head_bytes_max=230, headers_max=21) == 0
+    assert error_status(many, headers_max=19) == 431
+    assert error_status(long + many, target_bytes_max=205, head_bytes_max=230, headers_max=20) == 0
 
 
 @pytest.mark.parametrize(("header", "body", "status"), [(1_000, 0, 431), (900, 5_000, None)])

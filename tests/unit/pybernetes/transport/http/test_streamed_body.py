@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.transport.http.request import Body, HttpError
+from pybernetes.formats.http1 import HttpError
+from pybernetes.transport.http.request import Body
 
 
 class Flow:

@@ -2,8 +2,9 @@
 
 import pytest
 
+from pybernetes.formats.http1 import HEAD_BYTES_MAX
 from pybernetes.machinery.errors import Unavailable
-from pybernetes.services.apiserver.backends.upstream import HEAD_BYTES_MAX, Exchange
+from pybernetes.services.apiserver.backends.upstream import Exchange
 
 
 class FakeConnection:
@@ -23,7 +24,7 @@ class FakeConnection:
 async def read_response(*chunks: bytes, method: str = "GET") -> tuple[int, bytes]:
     exchange = Exchange(FakeConnection(*chunks), method)
     head = await exchange.head()
-    return head.status, b"".join([chunk async for chunk in exchange.body(head)])
+    return head.status, b"".join([chunk async for chunk in exchange.body()])
 
 
 @pytest.mark.parametrize(
@@ -58,6 +59,12 @@ async def test_header_size_limit_excludes_the_body() -> None:
     assert await read_response(head + body) == (200, body)
     with pytest.raises(Unavailable, match="too large"):
         await read_response(b"HTTP/1.1 200 OK\r\nX: ", body)
+
+
+async def test_framing_headers_and_those_that_connection_names_are_dropped() -> None:
+    fields = b"Connection: close, X-Hop\r\nX-Hop: 1\r\nContent-Length: 5\r\nA: b\r\n"
+    head = await Exchange(FakeConnection(b"HTTP/1.1 200 OK\r\n%b\r\n" % fields), "GET").head()
+    assert (head.fields, head.size) == ([("A", "b")], 5)
 
 
 async def test_head_response_has_no_body() -> None:

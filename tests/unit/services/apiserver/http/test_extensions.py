@@ -47,6 +47,6 @@ class Client:
 async def test_redirect_is_not_passed_to_the_client(status, header, received):
     proxy = Extension(Upstream("https", "a", 443), None, User("ann", ()), None, "a", False)
     opening = SimpleNamespace(reply=Client(), request=SimpleNamespace(header=lambda _: "api"))
-    head = Head(status, [(header, "https://example.com/")])
+    head = Head(status, [(header, "https://example.com/")], None)
     await proxy.relay_response(opening, "", head, Exchange(None, "HEAD"))
     assert opening.reply.received == received

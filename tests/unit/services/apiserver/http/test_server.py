@@ -2,10 +2,10 @@
 
 import pytest
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.machinery.errors import Internal
 from pybernetes.services.apiserver.http.server import _send_stream
 from pybernetes.services.apiserver.wire.messages import Stream
-from pybernetes.transport.http.request import HttpError
 
 
 class FakeReply:
@@ -30,4 +30,4 @@ async def test_a_stream_whose_source_fails_is_aborted_as_an_expected_error():
     reply = FakeReply()
     with pytest.raises(HttpError) as raised:
         await _send_stream(reply, Stream(chunks()), ())
-    assert (reply.sent, raised.value.text) == ([200, b"line"], "the node agent has stopped")
+    assert (reply.sent, raised.value.reason) == ([200, b"line"], "the node agent has stopped")

@@ -11,10 +11,11 @@ import pytest
 from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.component.clock import FakeClock
 from pybernetes.contracts.metrics_targets import Target
+from pybernetes.formats.http1 import HttpError
 from pybernetes.services.nodeagent.http.relay import Relay
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Handler, Reply
-from pybernetes.transport.http.request import HttpError, Request
+from pybernetes.transport.http.request import Request
 
 
 @asynccontextmanager

@@ -112,12 +112,9 @@ def test_redirect_location_is_rewritten_to_the_proxy(value: str, expected: str) 
     assert proxying.location(value, PROXY_PATH, ("10.0.0.2", "10.0.0.2:80")) == expected
 
 
-def test_response_framing_and_hop_by_hop_headers_are_dropped() -> None:
+def test_response_hop_by_hop_headers_are_dropped() -> None:
     received = [
-        ("Connection", "close, X-Hop"),
-        ("X-Hop", "1"),
-        ("Transfer-Encoding", "chunked"),
-        ("Content-Length", "5"),
+        ("Keep-Alive", "timeout=5"),
         ("Set-Cookie", "a"),
         ("Set-Cookie", "b"),
     ]

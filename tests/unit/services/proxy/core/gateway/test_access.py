@@ -4,8 +4,9 @@ from ipaddress import ip_network
 
 import pytest
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.services.proxy.core.gateway import access, sessions
-from pybernetes.services.proxy.core.gateway.messages import HttpError, Origin, Request, Response
+from pybernetes.services.proxy.core.gateway.messages import Origin, Request, Response
 from pybernetes.services.proxy.core.gateway.model import Access, Affinity, BasicAuth, ExternalAuth
 from pybernetes.services.proxy.core.gateway.variables import Routed
 from pybernetes.services.proxy.core.table import Backend

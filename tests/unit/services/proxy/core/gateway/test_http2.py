@@ -4,9 +4,10 @@ import msgspec
 import pytest
 
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.formats.http1 import HttpError
 from pybernetes.services.proxy.core.gateway import http2
 from pybernetes.services.proxy.core.gateway.endpoints import backends_of
-from pybernetes.services.proxy.core.gateway.messages import HttpError, error_response
+from pybernetes.services.proxy.core.gateway.messages import error_response
 
 HEAD = [(b":method", b"GET"), (b":scheme", b"http"), (b":authority", b"shop"), (b":path", b"/")]
 LENGTH = (b"content-length", b"3")

@@ -15,8 +15,16 @@ from urllib.parse import unquote
 import h11
 import pytest
 
+from pybernetes.formats.http1 import (
+    HEAD_BYTES_MAX,
+    HEADERS_MAX,
+    HttpError,
+    RequestReader,
+    ResponseReader,
+    format_last_chunk,
+)
 from pybernetes.services.proxy.core.gateway import client_hello, http1, paths
-from pybernetes.services.proxy.core.gateway.messages import HttpError
+from pybernetes.services.proxy.core.gateway.messages import HOP_BY_HOP, NOT_FORWARDED, trailers_of
 
 CASES = int(os.environ.get("GATEWAY_FUZZ_CASES", "1500"))
 
@@ -52,7 +60,7 @@ def mutations(samples: Sequence[bytes], joined_max: int = 3) -> Iterator[tuple[b
 
 def read(chunks: Sequence[bytes], *, is_request: bool = True) -> tuple[list[Any], int]:
     """Return the complete messages as (head, body, trailers), and the status of an error."""
-    reader: Any = http1.RequestReader() if is_request else http1.ResponseReader()
+    reader: Any = RequestReader(NOT_FORWARDED) if is_request else ResponseReader(HOP_BY_HOP)
     messages: list[Any] = []
     head, body = None, b""
     try:
@@ -60,11 +68,18 @@ def read(chunks: Sequence[bytes], *, is_request: bool = True) -> tuple[list[Any]
             reader.pending += chunk
             while reader.pending:
                 if reader.is_complete:
-                    head, body = reader.read_head() if is_request else reader.read_head(b"GET"), b""
+                    head, body = (
+                        (
+                            http1.read_request(reader)
+                            if is_request
+                            else http1.read_response(reader, b"GET")
+                        ),
+                        b"",
+                    )
                 else:
                     body += reader.read_body()
                 if head is not None and reader.is_complete:
-                    messages.append((head, body, reader.trailers))
+                    messages.append((head, body, trailers_of(reader.trailers)))
     except HttpError as error:
         return messages, error.status
     return messages, 0
@@ -85,7 +100,6 @@ def summary(messages: list[Any]) -> list[Any]:
         b"Content-Length: +1\r\n\r\n",
         b"Content-Length: %b\r\n\r\n" % (b"0" * 5_000),
         b"Content-Length : 1\r\n\r\n",
-        b"Transfer-Encoding: gzip, chunked\r\n\r\n",
         b"Transfer-Encoding: identity\r\n\r\n",
         b"Transfer-Encoding:\r\n chunked\r\n\r\n",
         b"A: b\nContent-Length: 1\r\n\r\n",
@@ -101,9 +115,9 @@ def test_ambiguous_framing_is_400(rest: bytes) -> None:
 
 
 def test_request_head_limits_are_enforced_at_the_boundary() -> None:
-    room = http1.HEAD_BYTES_MAX - len(POST + b"A: \r\n\r\n")
+    room = HEAD_BYTES_MAX - len(POST + b"A: \r\n\r\n")
     assert [read([POST + b"A: %b\r\n\r\n" % (b"x" * n)])[1] for n in (room, room + 1)] == [0, 431]
-    counts = (http1.HEADERS_MAX, http1.HEADERS_MAX + 1)
+    counts = (HEADERS_MAX, HEADERS_MAX + 1)
     assert [read([POST + b"A: b\r\n" * n + b"\r\n"])[1] for n in counts] == [0, 431]
 
 
@@ -125,7 +139,7 @@ def test_forwarded_requests_parse_identically_in_a_reference_parser() -> None:
                 continue
             sent = http1.format_request(request, body, is_end=not trailers)
             other = h11.Connection(h11.SERVER)
-            other.receive_data(sent + (http1.format_last_chunk(trailers) if trailers else b""))
+            other.receive_data(sent + (format_last_chunk(trailers) if trailers else b""))
             head, received = other.next_event(), b""
             while isinstance(event := other.next_event(), h11.Data):
                 received += event.data

@@ -5,9 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from pybernetes.formats.http1 import HttpError
 from pybernetes.services.proxy.core.gateway import cors, sessions
 from pybernetes.services.proxy.core.gateway.endpoints import external_backends
-from pybernetes.services.proxy.core.gateway.messages import HttpError, Request
+from pybernetes.services.proxy.core.gateway.messages import Request
 from pybernetes.services.proxy.core.gateway.model import Canary, Cors, ExternalRef, Target
 
 FILTER = Cors(

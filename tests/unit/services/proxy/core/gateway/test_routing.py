@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from pybernetes.formats import regexps
+from pybernetes.formats.http1 import HttpError
 from pybernetes.services.proxy.core.gateway import filters
-from pybernetes.services.proxy.core.gateway.messages import HttpError, Origin, Request, trailers_of
+from pybernetes.services.proxy.core.gateway.messages import Origin, Request, trailers_of
 from pybernetes.services.proxy.core.gateway.model import (
     HeaderChanges,
     Listener,

@@ -4,9 +4,10 @@ import msgspec
 import pytest
 
 from pybernetes.api.networking_v1 import Ingress
+from pybernetes.formats.http1 import HttpError
 from pybernetes.machinery.resource import Json
 from pybernetes.services.proxy.core.gateway import filters
-from pybernetes.services.proxy.core.gateway.messages import HttpError, Request
+from pybernetes.services.proxy.core.gateway.messages import Request
 from pybernetes.services.proxy.core.gateway.model import Certificate
 from pybernetes.services.proxy.core.gateway.routing import Router
 from pybernetes.services.proxy.core.routes import addresses

@@ -2,24 +2,25 @@
 
 import pytest
 
-from pybernetes.services.proxy.core.gateway import http1
-from pybernetes.services.proxy.core.gateway.messages import HttpError
+from pybernetes.formats import http1
+from pybernetes.formats.http1 import HttpError
 
 REST = b" /a HTTP/1.1\r\nHost: a\r\n"
 SMUGGLED = b"DELETE" + REST + b"\r\n"
+NAMES = http1.FRAMING | {b"host", b"upgrade"}
 LONGEST = b"M" * http1.METHOD_BYTES_MAX
 
 
 def read(data: bytes, chunk_bytes: int) -> list[tuple[bytes, bytes]]:
     """Return the method and the body of each request."""
-    reader, requests = http1.RequestReader(), list[tuple[bytes, bytes]]()
+    reader, requests = http1.RequestReader(NAMES), list[tuple[bytes, bytes]]()
     for start in range(0, len(data), chunk_bytes):
         reader.pending += data[start : start + chunk_bytes]
         while reader.pending:
             if not reader.is_complete:
                 requests[-1] = requests[-1][0], requests[-1][1] + reader.read_body()
-            elif request := reader.read_head():
-                requests.append((request.method, b""))
+            elif reader.read_head():
+                requests.append((reader.method, b""))
     return requests
 
 
@@ -58,6 +59,6 @@ def test_a_method_that_is_not_a_token_is_400(chunk_bytes: int) -> None:
 
 
 def test_an_incomplete_method_starts_a_head_so_that_its_timeout_applies() -> None:
-    reader = http1.RequestReader()
+    reader = http1.RequestReader(NAMES)
     reader.pending = b"LIS"
-    assert (reader.read_head(), reader.pending, reader.head_bytes) == (None, b"", 3)
+    assert (reader.read_head(), reader.pending, reader.head_bytes) == (False, b"", 3)

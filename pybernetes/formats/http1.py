@@ -1,0 +1,348 @@
+"""Reads HTTP/1.1 messages from bytes, for every server and client of Pybernetes.
+
+llhttp (httptools) parses heads and chunks. It is never given bytes beyond the end of the current
+message, so pipelined requests stay unparsed, and an upgrade leaves the other protocol's bytes
+intact. Framing that could be read in two ways is an error (RFC 9112, section 11.2).
+"""
+
+import re
+from collections.abc import Callable
+from typing import Any, Final
+
+import httptools
+
+Fields = list[tuple[bytes, bytes]]
+
+HEAD_BYTES_MAX: Final = 64 << 10
+"""Maximum size of the start line and headers, and of the chunk framing that no data outweighs."""
+FRAMING_PER_BYTE_MAX: Final = 16
+"""Framing bytes allowed for each byte of a chunked body: five, plus room for extensions."""
+HEADERS_MAX: Final = 256
+METHOD_BYTES_MAX: Final = 256
+"""Maximum size of a method, with the empty lines before it."""
+
+BODILESS: Final = (204, 304)
+CONTINUE, SWITCHING_PROTOCOLS = 100, 101
+FRAMING: Final = frozenset((b"connection", b"content-length", b"transfer-encoding"))
+_KEEP_ALIVE: Final = frozenset((b"keep-alive",))
+_NO_OPTIONS: Final = frozenset[bytes]()
+CHUNKED: Final = b"Transfer-Encoding: chunked\r\n"
+_BLANK_LINE: Final = b"\r\n\r\n"
+_UNTIL_CLOSED: Final = 1 << 64
+"""The length of a body that ends with its connection."""
+_COMMON_METHODS: Final = (b"GET ", b"POST ", b"PUT ", b"HEAD ", b"DELETE ", b"PATCH ", b"OPTIONS ")
+_SPECIAL_METHODS: Final = (b"CONNECT", b"PRI")
+"""The methods whose request line has another syntax."""
+_METHOD: Final = re.compile(rb"[\r\n]*([-!#$%&'*+.^_`|~0-9A-Za-z]*)")
+_join_field: Final = b": ".join
+
+
+class HttpError(Exception):
+    """An error that becomes a response with a status code and a one-line message."""
+
+    def __init__(self, status: int, reason: str) -> None:
+        super().__init__(reason)
+        self.status = status
+        self.reason = reason
+
+
+def tokens(value: bytes) -> list[bytes]:
+    """Return the elements of a comma-separated header, in lower case."""
+    return [token.strip() for token in value.lower().split(b",")]
+
+
+def _cut(tail: bytes, data: bytes, start: int) -> int:
+    """Return the end of the next blank line, which may begin in `tail`, or the end of `data`.
+
+    Both a head and a chunked body end with one.
+    """
+    if tail and (position := (tail + data[start : start + 3]).find(_BLANK_LINE)) >= 0:
+        return start + position + 4 - len(tail)
+    position = data.find(_BLANK_LINE, start)
+    return len(data) if position < 0 else position + 4
+
+
+class _Chunks:
+    """Decodes one chunked body."""
+
+    def __init__(self, framing_bytes_max: int) -> None:
+        self.is_complete = False
+        self._framing_bytes_max = framing_bytes_max
+        self.trailers: Fields = []
+        self._pieces: list[bytes] = []
+        self._tail = b""
+        self._framing_bytes = 0
+        self.on_body = self._pieces.append
+        self._parser: Any = httptools.HttpRequestParser(self)
+        self._parser.feed_data(b"POST / HTTP/1.1\r\n%b\r\n" % CHUNKED)
+
+    def decode(self, data: bytes) -> tuple[bytes, bytes]:
+        """Return the body bytes in `data`, and what follows the body. Raises HttpError."""
+        start = 0
+        while start < len(data) and not self.is_complete:
+            end, chunks_before = _cut(self._tail, data, start), len(self._pieces)
+            chunk, start = data[start:end], end
+            self._tail = (self._tail + chunk[-3:])[-3:]
+            try:
+                self._parser.feed_data(chunk)
+            except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+                raise HttpError(400, "malformed chunked encoding") from None
+            allowed = sum(map(len, self._pieces[chunks_before:])) * (1 + FRAMING_PER_BYTE_MAX)
+            self._framing_bytes = max(0, self._framing_bytes + len(chunk) - allowed)
+            if self._framing_bytes > self._framing_bytes_max or len(self.trailers) > HEADERS_MAX:
+                raise HttpError(400, "chunk extensions or trailers are too large")
+        body = b"".join(self._pieces)
+        self._pieces.clear()
+        return body, data[start:]
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self.trailers.append((name, value))
+
+    def on_message_complete(self) -> None:
+        self.is_complete = True
+
+
+class Reader:
+    """Reads the messages of one direction of a connection: a head, then its body, and so on."""
+
+    _new_parser: Callable[[Any], Any]
+
+    def __init__(
+        self,
+        consumed_names: frozenset[bytes] = FRAMING,
+        head_bytes_max: int = HEAD_BYTES_MAX,
+        headers_max: int = HEADERS_MAX,
+    ) -> None:
+        """`consumed_names` includes FRAMING, and for requests `host` and `upgrade`."""
+        self.pending = b""
+        """The received bytes that are not parsed yet; the caller appends to this buffer."""
+        self.is_complete = True
+        """The body of the last head has been read."""
+        self.keeps_alive = True
+        self.head_bytes = 0
+        """The number of bytes received so far for an incomplete message head."""
+        self.headers: Fields = []
+        """The headers of the last head, except for the consumed ones."""
+        self.consumed: dict[bytes, bytes] = {}
+        """Its consumed headers, by lower-case name. Repeated ones are joined with commas."""
+        self.options = _NO_OPTIONS
+        """The tokens of its Connection header."""
+        self.length: int | None = None
+        """Its Content-Length."""
+        self.is_http_10 = False
+        self.trailers: Fields = []
+        self._parser: Any = None
+        self._names = consumed_names
+        self._head_bytes_max = head_bytes_max
+        self._headers_max = headers_max
+        self._has_head = False
+        self._tail = b""
+        self._headers: Fields = []
+        self._consumed: dict[bytes, bytes] = {}
+        self._left = 0
+        self._chunks: _Chunks | None = None
+
+    def end_to_end(self) -> Fields:
+        """Return `headers` without those that Connection names, which a proxy must not forward."""
+        if self.options <= _KEEP_ALIVE:
+            return self.headers
+        return [field for field in self.headers if field[0].lower() not in self.options]
+
+    def read_body(self) -> bytes:
+        """Return the body bytes that have arrived. Raises HttpError."""
+        data, chunks = self.pending, self._chunks
+        if chunks is not None:
+            data, self.pending = chunks.decode(data)
+            if chunks.is_complete:
+                self.is_complete, self._chunks = True, None
+                self.trailers = chunks.trailers
+            return data
+        left = self._left
+        if len(data) < left:
+            self._left = left - len(data)
+            self.pending = b""
+            return data
+        self._left = 0
+        self.is_complete = True
+        self.pending = data[left:]
+        return data[:left]
+
+    def _parse_head(self) -> bool:
+        """Return whether a head is complete. Raises HttpError."""
+        if self._parser is None:
+            self._parser = self._new_parser(self)
+        while data := self.pending:
+            end = _cut(self._tail, data, 0)
+            self.head_bytes += end
+            if self.head_bytes > self._head_bytes_max:
+                raise HttpError(431, "headers are too large")
+            data, self.pending = data[:end], data[end:]
+            try:
+                self._parser.feed_data(data)
+            except httptools.HttpParserUpgrade:
+                self._has_head = True
+            except httptools.HttpParserError as error:
+                raise HttpError(400, f"malformed HTTP message: {error}") from None
+            if self._has_head:
+                self._has_head, self.head_bytes, self._tail = False, 0, b""
+                return True
+            self._tail = (self._tail + data[-3:])[-3:]
+        return False
+
+    def _take_headers(self) -> bool:
+        """Set the attributes of a head; return whether its body is chunked. Raises HttpError."""
+        self.headers, self._headers = self._headers, []
+        self.consumed = consumed = self._consumed
+        self._consumed = {}
+        self.trailers = []
+        if len(self.headers) > self._headers_max:
+            raise HttpError(431, "too many headers")
+        version = self._parser.get_http_version()
+        self.is_http_10 = version == "1.0"
+        if version != "1.1" and not self.is_http_10:
+            raise HttpError(505, "unsupported HTTP version")
+        connection = consumed.get(b"connection")
+        if connection is None:
+            self.options, self.keeps_alive = _NO_OPTIONS, version == "1.1"
+        elif connection == b"keep-alive":
+            self.options, self.keeps_alive = _KEEP_ALIVE, True
+        else:
+            self.options = options = frozenset(tokens(connection))
+            self.keeps_alive = b"close" not in options and (
+                version == "1.1" or b"keep-alive" in options
+            )
+        length = consumed.get(b"content-length")
+        try:
+            self.length = None if length is None else int(length)
+        except ValueError:  # llhttp allows any number of leading zeros
+            raise HttpError(400, "malformed Content-Length") from None
+        if b"transfer-encoding" not in consumed:
+            return False
+        if length is not None or self.is_http_10:
+            raise HttpError(400, "ambiguous Transfer-Encoding")
+        if tokens(consumed[b"transfer-encoding"]) != [b"chunked"]:
+            raise HttpError(501, "only Transfer-Encoding: chunked is supported")
+        return True
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        """Take a header from llhttp."""
+        lower = name.lower()
+        if lower not in self._names:
+            self._headers.append((name, value))
+        elif lower in self._consumed:
+            self._consumed[lower] += b"," + value
+        else:
+            self._consumed[lower] = value
+
+    def on_headers_complete(self) -> None:
+        """Note the end of a head."""
+        self._has_head = True
+
+
+class RequestReader(Reader):
+    """Reads a client's requests."""
+
+    _new_parser = httptools.HttpRequestParser
+
+    method = b""
+    target = b""
+    _target = b""
+    _method = b""
+    """The current request's method, if llhttp was given GET in its place."""
+    _incomplete_method = b""
+
+    @property
+    def upgrade(self) -> bytes:
+        """The protocol that the last request asks for. It is ignored in a request with a body."""
+        is_asked = b"upgrade" in self.options and self.is_complete and not self.is_http_10
+        return self.consumed.get(b"upgrade", b"").rstrip() if is_asked else b""
+
+    def read_head(self) -> bool:
+        """Return whether the next request's head is complete. Raises HttpError."""
+        if (
+            self._incomplete_method
+            or not (self.head_bytes or self.pending.startswith(_COMMON_METHODS))
+        ) and not self._replace_method():
+            return False
+        if not self._parse_head():
+            return False
+        self.target, self._target = self._target, b""
+        self.method, self._method = self._method or self._parser.get_method(), b""
+        if self._take_headers():
+            self._chunks = _Chunks(self._head_bytes_max)
+        if b"host" not in self.consumed and not self.is_http_10:
+            raise HttpError(400, "missing Host header")
+        self._left = self.length or 0
+        self.is_complete = not self._left and self._chunks is None
+        if not self.is_complete or not self.keeps_alive or b"upgrade" in self.consumed:
+            self._parser = None  # it does not expect a head next
+        return True
+
+    def _replace_method(self) -> bool:
+        """Replace the method with GET; return False if it is not complete. Raises HttpError.
+
+        Any token is a method, but llhttp accepts only those on its list. A request's framing does
+        not depend on its method.
+        """
+        data = self._incomplete_method + self.pending
+        match = _METHOD.match(data, 0, METHOD_BYTES_MAX + 1)
+        assert match is not None, "the pattern matches the empty string"
+        if match.end() > METHOD_BYTES_MAX:
+            raise HttpError(400, "the method is too long")
+        if match.end() == len(data):
+            self._incomplete_method, self.pending, self.head_bytes = data, b"", len(data)
+            return False
+        if match[1] and match[1] not in _SPECIAL_METHODS:
+            self._method, data = match[1], b"GET" + data[match.end() :]
+        self._incomplete_method, self.pending, self.head_bytes = b"", data, 0
+        return True
+
+    def on_url(self, chunk: bytes) -> None:
+        """Take a piece of the request target from llhttp."""
+        self._target += chunk
+
+
+class ResponseReader(Reader):
+    """Reads a backend's responses."""
+
+    _new_parser = httptools.HttpResponseParser
+
+    @property
+    def ends_with_connection(self) -> bool:
+        """Whether the end of the connection is the regular end of the current body."""
+        return self._left > _UNTIL_CLOSED // 2
+
+    def read_head(self, method: bytes) -> int:
+        """Return the next response's status, or 0 if its head is incomplete. Raises HttpError."""
+        if not self._parse_head():
+            return 0
+        status: int = self._parser.get_status_code()
+        if status < 100:
+            raise HttpError(400, "malformed status code")
+        is_chunked = self._take_headers()
+        self._parser = None
+        if status < 200 or status in BODILESS or method == b"HEAD":
+            return status
+        if self.length is not None:
+            self._left = self.length
+        elif is_chunked:
+            self._chunks = _Chunks(self._head_bytes_max)
+        else:
+            self._left, self.keeps_alive = _UNTIL_CLOSED, False
+        self.is_complete = self.length == 0
+        return status
+
+
+def format_fields(fields: Fields) -> bytes:
+    """Return header lines."""
+    return b"\r\n".join(map(_join_field, fields)) + b"\r\n" if fields else b""
+
+
+def format_chunk(data: bytes) -> bytes:
+    """Return a piece of a chunked body; nothing for an empty piece, which would end it."""
+    return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
+
+
+def format_last_chunk(trailers: Fields) -> bytes:
+    """Return the end of a chunked body."""
+    return b"0\r\n%b\r\n" % format_fields(trailers)
