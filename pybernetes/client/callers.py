@@ -13,14 +13,14 @@ from weakref import WeakValueDictionary
 from pybernetes.api.authentication_v1 import TokenReview, UserInfo
 from pybernetes.api.authorization_v1 import SubjectAccessReview
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.formats.x509 import names_of, validity_of
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import BoundedCache
 from pybernetes.transport.http.request import Request
 from pybernetes.transport.peer import Peer
-from pybernetes.transport.subjects import names_of, validity_of
 
 from .objects import ObjectsClient
 

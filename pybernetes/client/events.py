@@ -18,12 +18,12 @@ from itertools import islice
 from pybernetes.api.core_v1 import Event
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .event_limits import EventAggregator, SpamFilter
 from .kinds import Kind

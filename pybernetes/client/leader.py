@@ -21,13 +21,12 @@ from typing import TYPE_CHECKING
 
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import labelled
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import TaskGroup, until_tick_s
 
 from .objects import ObjectsClient
 

@@ -28,7 +28,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.progress import v1_pb2 as pb
 from pybernetes.rpc.progress import v1_pb2_grpc as pb_grpc
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .objects import ObjectsClient
 

@@ -20,9 +20,9 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import config as configuration
 from pybernetes.component.clock import cluster_clock
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.node_groups import NodeGroup
 from pybernetes.linux.rootless_network import RootlessNetwork, moved
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.runtimes import cleanup

@@ -25,15 +25,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from pybernetes import logs
 from pybernetes.component import config as configuration
-from pybernetes.component import logs
 from pybernetes.component.clock import SystemClock, cluster_clock, use_cluster_clock
 from pybernetes.component.run import Service, serve
+from pybernetes.linux import activation
+from pybernetes.linux.activation import Activation
 from pybernetes.linux.descriptors import USUAL_LIMIT, raise_descriptor_limit
+from pybernetes.logs import write_to
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport import activation
-from pybernetes.transport.activation import Activation
-from pybernetes.transport.log import write_to
 
 from . import data_dirs, networks, platforms, ports, preflight
 from .children import STOP_ORDER

@@ -27,11 +27,10 @@ from typing import Protocol
 
 from pybernetes.component import crashes
 from pybernetes.component.supervision import CHECK_INTERVAL_S
-from pybernetes.linux import unused_memory
+from pybernetes.linux import activation, unused_memory
+from pybernetes.linux.activation import Activation
 from pybernetes.linux.descriptors import nonblocking_pipe
 from pybernetes.linux.pids import exit_descriptor, thread_states
-from pybernetes.transport import activation
-from pybernetes.transport.activation import Activation
 
 from . import cleanup, forks, old_proxy, preload, programs, rootless, run_dir, store_data
 from .children import Child, Processes

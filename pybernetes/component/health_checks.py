@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.formats.healthz import format_check, format_checks
+from pybernetes.logs import get_logger
 from pybernetes.transport.http.query import Query
 
-from .logs import get_logger
 from .metrics import labelled
 
 if TYPE_CHECKING:

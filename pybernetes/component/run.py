@@ -12,16 +12,14 @@ from typing import TypeVar
 
 import uvloop
 
-from pybernetes import own_process
-from pybernetes.linux import unused_memory
+from pybernetes import logs, own_process
+from pybernetes.linux import activation, unused_memory
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport import activation
-from pybernetes.transport.tasks import TaskGroup, leaves
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import TaskGroup, leaves, until_tick_s
 
 from . import config as configuration
-from . import crashes, logs
+from . import crashes
 
 C = TypeVar("C")
 

@@ -17,7 +17,7 @@ from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import live, terminal
 from .cluster import FIELD_MANAGER, Cluster

@@ -18,7 +18,7 @@ from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .changes import Changes
 from .connection import ConnectionState

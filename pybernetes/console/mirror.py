@@ -7,7 +7,7 @@ from contextlib import aclosing, contextmanager, suppress
 from typing import Any, Generic, TypeVar
 
 from pybernetes.client.rest import Rest, path_of
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Forbidden, Gone, MethodNotAllowed, NotFound
 from pybernetes.primitives.dataclass import dataclass
 

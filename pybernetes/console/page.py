@@ -12,10 +12,10 @@ from typing import Any
 import msgspec
 from aiohttp import WSCloseCode, WSMsgType, web
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest, NotFound, TooManyRequests
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .channels import CHANNELS, Call, View
 from .cluster import Cluster

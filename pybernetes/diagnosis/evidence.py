@@ -23,7 +23,7 @@ from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .core.findings import Finding, LogRequest
 from .core.snapshot import RouteReport, Snapshot, SyncError

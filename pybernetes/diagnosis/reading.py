@@ -19,7 +19,7 @@ from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.services.proxy.core.policy.model import GATEWAY
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .core import dns, gateway_objects, ingress_problems
 from .core.findings import Ref, resource_name

@@ -15,7 +15,7 @@ from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .status import RESPONSE_TIMEOUT_S
 from .table import table

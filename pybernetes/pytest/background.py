@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import uvloop
 
-from pybernetes.transport.log import NullOutput, write_to
+from pybernetes.logs import NullOutput, write_to
 
 T = TypeVar("T")
 

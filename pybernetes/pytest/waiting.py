@@ -13,7 +13,7 @@ import yaml
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .forms import invalid
 

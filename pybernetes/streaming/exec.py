@@ -12,9 +12,9 @@ from pybernetes.formats.channels import RESIZE, STDERR, STDIN, STDOUT
 from pybernetes.machinery.errors import Internal, Timeout
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
-from pybernetes.transport.tasks import TaskGroup
 
 from .agent_errors import translated
 from .console import Console, WebSocketConsole

@@ -15,17 +15,17 @@ from typing import TYPE_CHECKING, Protocol
 
 import grpc
 
-from pybernetes.component.logs import get_logger
 from pybernetes.formats import channels
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest, Forbidden
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening, Socket
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.pipes import Pipe
 from pybernetes.transport.spdy import frames
-from pybernetes.transport.tasks import TaskGroup
 
 from .console import PROTOCOL_HEADER
 from .idle import Idle

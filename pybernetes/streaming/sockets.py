@@ -11,8 +11,8 @@ from typing import Any, Final, Protocol
 
 from pybernetes.formats.channels import BEARER
 from pybernetes.machinery.errors import Unauthorized
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Socket
-from pybernetes.transport.tasks import TaskGroup
 
 PROTOCOLS: Final = "sec-websocket-protocol"
 

@@ -19,10 +19,10 @@ from pybernetes.formats.channels import (
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.node import v1_pb2 as pb
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.spdy import frames
-from pybernetes.transport.tasks import TaskGroup
 
 from .console import PROTOCOL_HEADER, Input
 from .spdy import SpdySession, SpdyStream

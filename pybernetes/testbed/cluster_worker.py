@@ -17,9 +17,9 @@ from pybernetes.cluster import forks, preload, programs
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
 from pybernetes.linux.descriptors import raise_descriptor_limit
+from pybernetes.logs import NullOutput, write_to
 from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.host.folders import remove
-from pybernetes.transport.log import NullOutput, write_to
 
 from .clusters import WORKER, Channel
 from .host import Host

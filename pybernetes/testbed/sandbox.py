@@ -20,8 +20,8 @@ from typing import Any
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.component import yaml_text
 from pybernetes.services.nodeagent.runtime.localhost import connected
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
-from pybernetes.transport.tasks import TaskGroup
 
 from .process import PYTHON, START_S, Reaper
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from .log import get_logger
+from pybernetes.logs import get_logger
 
 ANONYMOUS_MAX: Final = 4_096
 DESCRIPTOR_SHARE: Final = 4

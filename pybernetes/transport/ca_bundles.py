@@ -9,9 +9,8 @@ from typing import Final
 
 from pybernetes.formats.pem import certificates_in
 from pybernetes.linux.memory_files import path_to
-
-from .log import get_logger
-from .ticks import until_tick_s
+from pybernetes.logs import get_logger
+from pybernetes.tasks import until_tick_s
 
 CHECK_S: Final = 1.0
 """The polling interval for a changed bundle; new connections also trigger a check."""

@@ -36,9 +36,10 @@ from ngh2 import (
     TrailersReceived,
 )
 
+from pybernetes.logs import get_logger
+
 from .closed import CLOSED
 from .limits import Limits
-from .log import get_logger
 
 log = get_logger("http2")
 

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol
 
+from pybernetes.logs import get_logger
+
 from .anonymous import AnonymousConnections
 from .authority import AuthorityRepair
 from .engine import (
@@ -23,7 +25,6 @@ from .engine import (
     StreamClosed,
 )
 from .limits import Limits
-from .log import get_logger
 from .peer import Peer, peer_of
 from .streams import MultiplexedConnection, Stream
 

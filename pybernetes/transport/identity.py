@@ -3,10 +3,10 @@
 import ssl
 from collections.abc import Mapping
 
+from pybernetes.formats.x509 import names_of
 from pybernetes.primitives.memo import memoized
 
 from .peer import Peer
-from .subjects import names_of
 
 AuthContext = Mapping[str, list[bytes]]
 

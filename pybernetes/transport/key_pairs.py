@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.linux.memory_files import path_to
+from pybernetes.logs import get_logger
 
 from .ca_bundles import CaBundle, trust
-from .log import get_logger
 
 _SETTINGS = (
     *("check_hostname", "verify_mode", "verify_flags"),

@@ -16,11 +16,12 @@ from functools import partial
 from typing import Any, Final, Protocol
 from weakref import WeakKeyDictionary
 
-from . import activation
+from pybernetes.linux import activation
+from pybernetes.logs import get_logger
+
 from .anonymous import AnonymousConnections
 from .client_certificates import chain_of, client_certificate_of
 from .key_pairs import ReloadingContext
-from .log import get_logger
 from .revocations import Revocations
 
 BACKLOG: Final = 1_024

@@ -5,8 +5,9 @@ import socket
 from collections.abc import Callable
 from typing import Final, Protocol, TypeVar
 
+from pybernetes.tasks import TaskGroup
+
 from .http.reply import Disconnected
-from .tasks import TaskGroup
 
 CHUNK_BYTES: Final = 256 << 10
 

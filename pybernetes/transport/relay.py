@@ -12,8 +12,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, cast
 
+from pybernetes.logs import get_logger
+
 from .anonymous import AnonymousConnections
-from .log import get_logger
 from .peer import Check, Peer, peer_of
 
 SCHEME: Final = "unix-abstract:"

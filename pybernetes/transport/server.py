@@ -7,12 +7,13 @@ from typing import Any
 
 import grpc
 
+from pybernetes.logs import get_logger
+
 from .anonymous import AnonymousConnections
 from .context import RESPONSE_HEADERS
 from .http2 import CLOSED_HANDLER, ServerConnection, ServerStream, StreamHandler
 from .limits import Limits
 from .listener import BACKLOG, Listener, listen
-from .log import get_logger
 from .messages import ACCEPTED_ENCODINGS
 from .methods import Method, Methods
 from .server_call import ServerCall

@@ -2,8 +2,9 @@
 
 from typing import Final
 
+from pybernetes.logs import get_logger
+
 from .engine import ConnectionStateError, ErrorCode, Headers, Http2Connection, NGH2Error
-from .log import get_logger
 
 log = get_logger("http2")
 

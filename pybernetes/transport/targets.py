@@ -5,9 +5,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from pybernetes.logs import get_logger
 from pybernetes.machinery.names import PORT_MAX
-
-from .log import get_logger
 
 log = get_logger("rpc")
 

@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as objects_pb
 from pybernetes.rpc.objects import v1_pb2_grpc as objects_pb_grpc
 from pybernetes.schema import scheme as schemes
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import optional
 from .admission.mutating import mutating

@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .auth.authn import User
 from .auth.reviews import Reviews

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from .config import Config
 from .controllers.flow_control import ConfigController

@@ -8,10 +8,10 @@ from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.kinds import Kind
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .core.actions import (
     Action,

@@ -13,11 +13,11 @@ from pybernetes.client.kinds import Kind
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.client.writes import Writes
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Blocked, Progress
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .core.actions import Action, RecheckAt
 from .perform import RecordWrite

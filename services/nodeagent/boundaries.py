@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from pybernetes.component import run
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.primitives.backoff import doubled_s
-from pybernetes.transport.tasks import TaskGroup, leaves
+from pybernetes.tasks import TaskGroup, leaves
 
 T = TypeVar("T")
 Errors = tuple[type[Exception], ...]

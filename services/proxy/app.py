@@ -12,7 +12,6 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
@@ -21,6 +20,7 @@ from pybernetes.component.run import Service
 from pybernetes.component.tls import tls_files
 from pybernetes.linux import high_ports
 from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.logs import get_logger
 
 from .config import (
     Config,

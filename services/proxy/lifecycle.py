@@ -5,10 +5,10 @@ import signal
 from contextlib import suppress
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup
 
 from .dns.server import DnsServer
 from .relay import handover

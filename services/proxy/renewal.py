@@ -12,14 +12,14 @@ from pybernetes.client import kubeconfig as kubeconfigs
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.signing_requests import ByClient, Refused
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts import signers
+from pybernetes.formats.x509 import names_of, validity_of
 from pybernetes.linux.files import replace_file
+from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.subjects import names_of, validity_of
 
 RENEWED_AT: Final = 0.6
 """The fraction of a certificate's lifetime after which it is renewed."""

@@ -15,12 +15,12 @@ import orjson
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.config import ConfigError
-from pybernetes.component.logs import get_logger
 from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Internal
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .core import extenders as core
 from .core.extenders import ExtenderResult

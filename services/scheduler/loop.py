@@ -16,9 +16,9 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.client.informer import Informers
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Progress
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup
 
 from .bind.cycle import BindingCycle
 from .bind.pods import Outcome

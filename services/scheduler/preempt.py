@@ -10,11 +10,11 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import Histogram
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .core.framework import PluginError, PodInfo, Profile
 from .core.nominations import Nominations

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pybernetes.component import yaml_text
 from pybernetes.component.config import ConfigError
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from .core.settings.configuration import Settings, settings_of
 

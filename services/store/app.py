@@ -5,11 +5,11 @@ import random
 from contextlib import AsyncExitStack
 
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import Metrics
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S, Service
 from pybernetes.component.tls import tls_files
+from pybernetes.logs import get_logger
 from pybernetes.transport.http.front import Front
 
 from .config import Config

@@ -20,7 +20,7 @@ import uvloop
 from aiohttp import web
 
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.logs import configure
+from pybernetes.logs import configure
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request

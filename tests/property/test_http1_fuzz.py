@@ -10,13 +10,13 @@ from typing import Any
 import h11
 import pytest
 
+from pybernetes.logs import write_to
 from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.http.http1 import Http1Connection
 from pybernetes.transport.http.limits import HttpLimits
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
 from pybernetes.transport.http2 import Peer
-from pybernetes.transport.log import write_to
 
 CASES = 200
 """The number of cases per seed; all seeds together take a few seconds."""

@@ -204,7 +204,7 @@ def test_product_code_does_not_use_ssl_create_default_context() -> None:
 
 
 def test_product_code_creates_only_our_task_group() -> None:
-    """See `pybernetes.transport.tasks`. Annotations may name asyncio's."""
+    """See `pybernetes.tasks`. Annotations may name asyncio's."""
     product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]
     asyncios = re.compile(r"asyncio\.TaskGroup\(\)|from asyncio import .*TaskGroup")
     assert [path for path in product if asyncios.search((ROOT / path).read_text())] == []

@@ -80,7 +80,7 @@ def expiry(spec: ClusterSpec) -> dict[str, str]:
 def _earliest(files: Iterable[Path]) -> str:
     import ssl  # with the transport, it would double the startup time of every command
 
-    from pybernetes.transport.subjects import end_of
+    from pybernetes.formats.x509 import end_of
 
     def end(file: Path) -> datetime:
         first = file.read_text().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER

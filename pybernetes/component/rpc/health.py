@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from pybernetes.transport import activation
+from pybernetes.linux import activation
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

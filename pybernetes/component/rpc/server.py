@@ -9,14 +9,14 @@ import grpc
 import orjson
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from pybernetes.formats.x509 import names_of
+from pybernetes.linux import activation
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Internal
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
-from pybernetes.transport import activation
 from pybernetes.transport.methods import Method
-from pybernetes.transport.subjects import names_of
 
-from ..logs import get_logger
 from ..tls import TlsFiles, rpc_server_ssl_context, server_credentials
 from .health import Health
 from .reflection import Files, Reflection

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, MethodNotAllowed, NotFound
 from pybernetes.transport.http.front import Front, require_client_certificate
 from pybernetes.transport.http.query import Query
@@ -18,7 +19,6 @@ from pybernetes.transport.http.request import Request
 
 from ..clock import Clock
 from ..health_checks import HealthChecks
-from ..logs import get_logger
 from ..metrics import CONTENT_TYPE, Metrics, exposition
 from ..tls import TlsFiles, status_ssl_context
 from .server import RpcServer

@@ -11,7 +11,7 @@ import orjson
 from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .. import faults
 from ..faults import SUPERVISOR, NotRunning

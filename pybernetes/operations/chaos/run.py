@@ -12,7 +12,7 @@ from pybernetes.client.connect import connect
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import crashes
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .. import faults
 from . import load

@@ -8,8 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Protocol, TypeVar
 
-from pybernetes.linux import IS_LINUX
-from pybernetes.transport import activation
+from pybernetes.linux import IS_LINUX, activation
 
 BACKLOG = 1_024
 

@@ -27,7 +27,7 @@ from pybernetes.services.nodeagent.core.pods.status import status_patch
 from pybernetes.services.nodeagent.host import user_namespace
 from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import service_logs
 from .mirror_pods import ADDONS, COMPONENTS, pod_of, status_of

@@ -13,12 +13,12 @@ from pybernetes.cluster import run_dir
 from pybernetes.cluster.plan import ROTATION
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.config import option
-from pybernetes.component.logs import get_logger
 from pybernetes.component.run import Service, run
+from pybernetes.linux import activation
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.transport import activation
 
 from . import client as calls
 from . import local

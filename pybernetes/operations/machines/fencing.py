@@ -14,13 +14,13 @@ import grpc
 
 from pybernetes.cluster import plan, run_dir
 from pybernetes.cluster.spec import ClusterSpec, load, save_fence
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.server import Context, Identity, peer_identity
 from pybernetes.component.tls import TlsFiles
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Forbidden, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import client as calls
 from . import local

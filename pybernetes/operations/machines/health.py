@@ -12,7 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import NO_QUORUM, ApiError, NotFound
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import core, fencing
 from .core import Machine, Machines

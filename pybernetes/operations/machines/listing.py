@@ -10,7 +10,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..table import table
 from . import client as calls

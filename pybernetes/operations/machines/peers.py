@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import client as calls
 from . import core, local

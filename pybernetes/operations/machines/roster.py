@@ -13,8 +13,8 @@ import msgspec
 from pybernetes.api.core_v1 import Secret
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.files import replace_file
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import AlreadyExists, Conflict, NotFound
 
 from ..joining import NAMESPACE

@@ -12,18 +12,18 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component import run
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.tls import status_ssl_context
+from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer, add_MachinesServicer_to_server
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
-from pybernetes.transport.tasks import TaskGroup
 
 from ..joining import NAMESPACE
 from ..rotation import follower

@@ -15,12 +15,12 @@ from pybernetes.api.core_v1 import Node, Secret
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.server import Context, Identity, peer_identity
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest, Conflict, Unauthorized, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .. import control_plane_files, joining
 from ..nodes import is_ready

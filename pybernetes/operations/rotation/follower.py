@@ -11,8 +11,8 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.pki import rotation_state
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
-from pybernetes.component.logs import get_logger
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup
 
 from ..joining import NAMESPACE
 

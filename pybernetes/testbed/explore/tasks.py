@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.linux.machine import meminfo, usable_cpus
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .scenario import JOBS_MAX
 

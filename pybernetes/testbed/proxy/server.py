@@ -17,12 +17,12 @@ from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import SystemClock
 from pybernetes.formats import yaml_values
 from pybernetes.formats.http1 import HttpError
+from pybernetes.logs import NullOutput, write_to
 from pybernetes.machinery.errors import Unauthorized
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import GRPC, Front
 from pybernetes.transport.http.reply import Reply
-from pybernetes.transport.log import NullOutput, write_to
-from pybernetes.transport.tasks import TaskGroup
 
 from ..core.faults import Fault, Faults, SetFault
 from ..core.requests import Request, RequestLog

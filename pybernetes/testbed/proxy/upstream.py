@@ -13,7 +13,7 @@ from pybernetes.component.tls import client_ssl_context
 from pybernetes.component.trust import client_context
 from pybernetes.formats.http1 import SWITCHING_PROTOCOLS
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.apiserver.backends.upstream import Exchange, Head
+from pybernetes.transport.http.exchange import Exchange, Head
 from pybernetes.transport.pipes import StreamPipe
 
 CONNECT_S: Final = 30.0

@@ -9,8 +9,8 @@ from contextlib import aclosing, suppress
 from typing import Final
 
 from pybernetes.machinery.errors import Unavailable
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.reply import Disconnected
-from pybernetes.transport.tasks import TaskGroup
 
 from ..core.faults import Faults, SetFault
 from ..core.requests import Request, RequestLog

@@ -5,7 +5,7 @@ import signal
 import time
 from collections.abc import Callable, Coroutine, Sequence
 
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .members import Member
 from .membership import move, replace

@@ -15,7 +15,7 @@ import grpc
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import faults
 from .check import CheckResult, Guarantees, check_history

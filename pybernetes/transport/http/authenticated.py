@@ -8,8 +8,9 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
+from pybernetes.logs import get_logger
+
 from ..http2 import CLOSED_HANDLER, Accept, ServerStream, StreamHandler
-from ..log import get_logger
 from ..peer import Check
 from ..status import NO_CREDENTIALS
 

@@ -14,16 +14,16 @@ from collections.abc import Callable, Coroutine
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
+from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
+from pybernetes.tasks import until_tick_s
 
 from ..anonymous import AnonymousConnections
 from ..limits import Limits
 from ..listener import Listener
 from ..listener import listen as listen_on
-from ..log import get_logger
 from ..peer import Check, peer_of
 from ..relay import Relay, RelayedConnection
-from ..ticks import until_tick_s
 from .http1 import Http1Connection
 from .limits import HttpLimits
 from .reply import Handler

@@ -11,10 +11,10 @@ from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from pybernetes.formats.http1 import HttpError
+from pybernetes.logs import get_logger
 
 from ..anonymous import AnonymousConnections
 from ..closed import CLOSED
-from ..log import get_logger
 from ..peer import Peer
 from .http1_reply import Http1Duplex, Http1Reply
 from .limits import HttpLimits

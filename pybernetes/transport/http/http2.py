@@ -5,11 +5,11 @@ from collections.abc import Coroutine, Iterable
 from typing import Any, Final, Protocol
 
 from pybernetes.formats.http1 import HttpError
+from pybernetes.logs import get_logger
 from pybernetes.primitives.memo import memoized
 
 from ..engine import ErrorCode
 from ..http2 import ServerStream
-from ..log import get_logger
 from .limits import HttpLimits
 from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Duplex, Fields, Handler
 from .request import NO_BODY, Body, Headers, Request

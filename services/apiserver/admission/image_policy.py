@@ -9,8 +9,8 @@ from typing import Final
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import RemoteError
+from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache
 

@@ -7,7 +7,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook.
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import ApiError, BadRequest, Internal
 from pybernetes.machinery.resource import Json, Resource

@@ -15,7 +15,7 @@ from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.cached import cached_property
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core import request_notes, trees
 from ..core.admission.matching import RequestTarget

@@ -8,12 +8,12 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Protocol
 
+from pybernetes.formats.x509 import names_of, validity_of
 from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
 from pybernetes.rules import service_accounts
-from pybernetes.transport.subjects import names_of, validity_of
 
 AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import BoundedCache
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import NotFound
 
 from ..core.auth import bootstrap_tokens

@@ -6,8 +6,8 @@ Source: Kubernetes pkg/kubeapiserver/authenticator/config.go.
 from collections.abc import Sequence
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import Histogram
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.http.request import Headers

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from urllib.parse import unquote
 
 from pybernetes.component.tls import TlsFiles, key_pair
+from pybernetes.formats.x509 import names_of
 from pybernetes.transport.ca_bundles import ca_bundle, distinct
 from pybernetes.transport.client_certificates import ClientCertVerifier
 from pybernetes.transport.http.request import Headers
-from pybernetes.transport.subjects import names_of
 
 from ..settings.options import AuthenticationOptions
 from .authn import User, with_implied_group

@@ -12,10 +12,10 @@ from typing import Any, Final
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.formats.go_json import unmarshal
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.machinery.resource import Json
 

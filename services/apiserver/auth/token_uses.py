@@ -6,7 +6,7 @@ Source: Kubernetes pkg/serviceaccount/legacy.go, pkg/controlplane/controller/leg
 from datetime import timedelta
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError, Unauthorized
 from pybernetes.machinery.resource import Json

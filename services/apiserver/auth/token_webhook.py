@@ -10,8 +10,8 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass

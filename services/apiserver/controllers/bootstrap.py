@@ -11,8 +11,8 @@ from contextlib import suppress
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts import local_volumes
+from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.machinery.resource import Json

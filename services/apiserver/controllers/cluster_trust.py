@@ -9,13 +9,13 @@ from collections.abc import Callable
 from contextlib import aclosing
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
+from pybernetes.formats.x509 import end_of, names_of
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.resource import Json
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.ca_bundles import ca_bundle
-from pybernetes.transport.subjects import end_of, names_of
-from pybernetes.transport.tasks import TaskGroup
 
 from ..core import trees
 from ..core.auth import trust

@@ -10,11 +10,11 @@ from functools import partial
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core import trees
 from ..core.custom import crd_finalizer, naming

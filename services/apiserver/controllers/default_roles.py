@@ -5,11 +5,11 @@ Source: Kubernetes pkg/registry/rbac/rest/storage_rbac.go.
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core import meta, trees
 from ..core.auth import default_roles

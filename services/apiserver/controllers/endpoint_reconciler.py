@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-from pybernetes.component.logs import get_logger
+from pybernetes.linux import activation
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.transport import activation
 
 from ..core.service_endpoints import PORTS, Endpoint
 from ..storage import paths

@@ -10,12 +10,12 @@ from contextlib import aclosing
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core import trees
 from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, reconciled

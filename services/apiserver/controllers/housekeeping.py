@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 
 RETRY_S: Final = 1.0

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import conditions, timestamps
 from pybernetes.machinery.errors import AlreadyExists, Conflict, StorageReadError
 from pybernetes.machinery.resource import Json, Resource

@@ -21,6 +21,7 @@ from pybernetes.component.tls import TlsFiles, key_pair
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import memoized
+from pybernetes.transport.http.exchange import Exchange, Head
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.pipes import Pipe
@@ -29,7 +30,6 @@ from ..auth.authn import User
 from ..backends.agents import Nodes
 from ..backends.resolving import Upstream, connected
 from ..backends.tls_pipe import secured
-from ..backends.upstream import Exchange, Head
 from ..backends.webhooks.connections import external
 from ..core import trees
 from ..core.aggregation import conditions

@@ -7,9 +7,9 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import exposition, labelled
 from pybernetes.formats.healthz import format_check, format_checks
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout
 
 from ..storage.cache import Caches

@@ -10,16 +10,16 @@ from functools import partial
 
 from pybernetes.formats.http1 import SWITCHING_PROTOCOLS, HttpError
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
+from pybernetes.tasks import TaskGroup
+from pybernetes.transport.http.exchange import Exchange, Head
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.http.request import split_target
 from pybernetes.transport.pipes import Pipe, relay
-from pybernetes.transport.tasks import TaskGroup
 
 from ..backends import tls_pipe
 from ..backends.agents import Nodes
 from ..backends.resolving import Upstream, connected
-from ..backends.upstream import Exchange, Head
 from ..core.streams import proxying
 from ..core.streams.pages import page_of
 

@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids, SystemIds
-from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles, lenient_ssl_context
 from pybernetes.formats.http1 import HttpError
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Internal, RequestEntityTooLarge
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import Front, GrpcAccept
 from pybernetes.transport.http.limits import HttpLimits
@@ -19,7 +20,6 @@ from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import NO_QUERY, Query
 from pybernetes.transport.http.reply import Disconnected, Reply
 from pybernetes.transport.peer import Check
-from pybernetes.transport.tasks import TaskGroup
 
 from ..core import request_notes
 from ..core.watching import deflate

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.schema.scheme import ResourceType
 

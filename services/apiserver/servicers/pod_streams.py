@@ -16,9 +16,9 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.streaming import exec as sessions
 from pybernetes.streaming.idle import Idle
 from pybernetes.streaming.tunnels import Tunnel, tunnel
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Disconnected
-from pybernetes.transport.tasks import TaskGroup
 
 from ..backends.agents import Nodes
 from ..http import logs

@@ -9,7 +9,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from pybernetes.component import yaml_text
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 

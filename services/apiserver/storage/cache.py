@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import aclosing, suppress
 from typing import Protocol
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import NO_QUORUM, STOPPING, ApiError, Timeout
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.backoff import delay_s

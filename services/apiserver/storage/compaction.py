@@ -6,7 +6,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/etcd3/compact.go.
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Unavailable
 
 from .etcd import Etcd

@@ -29,7 +29,7 @@ from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from . import etcd_txn, paths
 from .etcd_timings import Timings, operation_of

@@ -8,9 +8,9 @@ over. A transaction that was already sent waits for its outcome, since the quoru
 import asyncio
 from contextlib import suppress
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .cache import Caches
 from .etcd import Etcd

@@ -7,7 +7,7 @@ deleted, and delete its dependents.
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Resource
 
 from ..core.watching.unreadable import Unreadable, read_error

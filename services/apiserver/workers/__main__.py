@@ -11,8 +11,8 @@ from functools import partial
 
 from pybernetes.component import code_version, crashes
 from pybernetes.component.run import Service, run_with
+from pybernetes.linux import activation
 from pybernetes.linux.libc import libc
-from pybernetes.transport import activation
 
 from .. import app
 from ..config import Config

@@ -17,10 +17,11 @@ from pybernetes import own_process
 from pybernetes.component import code_version, crashes
 from pybernetes.component.rpc.transports import Pair, chosen_pair
 from pybernetes.component.supervision import CHECK_INTERVAL_S, Supervised
+from pybernetes.linux import activation
 from pybernetes.linux.pids import thread_states
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport import activation, listener
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
+from pybernetes.transport import listener
 
 from ..config import Config
 from ..storage.cache import Caches

@@ -1,7 +1,7 @@
 """Workers are new interpreters, so after an upgrade they would run other code than the first."""
 
 from pybernetes.component import code_version
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 log = get_logger("workers")
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import StorageReadError, Unexplained
 from pybernetes.machinery.resource import Json

@@ -10,10 +10,10 @@ from typing import Any, cast
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Kind, is_metadata_only
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.primitives.backoff import delay_s
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.actions import Object
 from ..core.garbage import garbage

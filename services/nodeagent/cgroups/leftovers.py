@@ -9,7 +9,7 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..core.resources.groups import PODS, Values
 from ..host.folders import EXCLUSIVE, SHARED, lock

@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
 from pybernetes.contracts import node_size
 from pybernetes.linux.machine import meminfo
+from pybernetes.logs import get_logger
 from pybernetes.machinery import host_restrictions
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import until_tick_s
 
 from ..config import Config
 from ..core.node.report import memory_of

@@ -9,7 +9,7 @@ from typing import Final
 
 import grpc
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.rpc.dra import health_pb2 as pb
 from pybernetes.rpc.dra import health_pb2_grpc as pb_grpc
 

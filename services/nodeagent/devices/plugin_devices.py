@@ -17,7 +17,7 @@ from pybernetes.api.core_v1 import Pod, ResourceStatus
 from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.devices import allocation, cdi
 from ..core.devices.allocation import Allocation, Request

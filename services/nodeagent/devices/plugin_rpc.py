@@ -10,14 +10,14 @@ from typing import Final, TypeVar
 
 import grpc
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.server import Context, RpcServer
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
-from pybernetes.transport.tasks import TaskGroup
 
 from ..boundaries import contained, restarted
 from ..core.devices.allocation import HEALTHY, registration_error

@@ -7,8 +7,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.files import short_path
+from pybernetes.logs import get_logger
 
 if TYPE_CHECKING:
     from .plugin_devices import PluginDevices

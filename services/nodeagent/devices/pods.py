@@ -18,7 +18,7 @@ from pybernetes.component import yaml_text
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.rules import device_claims
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..boundaries import restarted
 from ..config import Config

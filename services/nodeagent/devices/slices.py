@@ -8,7 +8,7 @@ from typing import Final
 
 from pybernetes.api.resource_v1 import ResourceSlice
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 from ..config import Config

@@ -14,7 +14,7 @@ from shutil import rmtree
 from typing import Final
 
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 PODS, CONTAINERS = "pods", "containers"
 NAME_BYTES_MAX: Final = 255

@@ -51,7 +51,7 @@ def register(directory: Path) -> None:
     except FileExistsError:
         return
     except OSError as error:
-        from pybernetes.component.logs import get_logger
+        from pybernetes.logs import get_logger
 
         get_logger("private-dirs").warning(
             "cannot hide the directory from pods of other clusters",

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
 from pybernetes.component.metrics import gauge, labelled, labelled_histogram
-from pybernetes.transport.subjects import end_of
+from pybernetes.formats.x509 import end_of
 
 from ..core.node.certificates import CLIENT, SERVING
 from ..node.credentials import Credentials

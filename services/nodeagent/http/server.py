@@ -11,9 +11,9 @@ from typing import Final
 
 from pybernetes.client.callers import Access, Callers
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.tls import TlsFiles, lenient_ssl_context
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Unauthorized
 from pybernetes.transport.http.front import Front, require_client_certificate
 from pybernetes.transport.http.reply import Reply

@@ -11,7 +11,7 @@ from typing import Any, Final
 import grpc
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.streaming.agent_errors import translated

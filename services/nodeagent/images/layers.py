@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.images.manifests import Blob, ImageError, layer_names
 from ..host.folders import DIRECTORY_FLAGS, run_as_root

@@ -4,7 +4,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..core.images import manifests
 from ..core.images.manifests import ImageError, Manifest

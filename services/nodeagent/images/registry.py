@@ -24,9 +24,9 @@ from yarl import URL
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.http_proxy import proxy_middleware
-from pybernetes.component.logs import get_logger
 from pybernetes.component.trust import client_context
 from pybernetes.formats.go_json import fields, first_value
+from pybernetes.logs import get_logger
 
 from ..core.images.manifests import ACCEPTED, Blob, ImageError, digest_of
 from ..core.images.pull_credentials import Login

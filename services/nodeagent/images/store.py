@@ -213,7 +213,7 @@ class Store:
             self.remove_nameless()
             self.layers.sweep()
         except OSError as error:
-            from pybernetes.component.logs import get_logger
+            from pybernetes.logs import get_logger
 
             get_logger("images").warning("cannot remove unused layers", why=str(error))
 

@@ -18,8 +18,8 @@ from pybernetes.component.config import ConfigError, overlaid
 from pybernetes.component.tls import TlsFiles, tls_files
 from pybernetes.contracts import node_agents
 from pybernetes.formats.pem import certificates_in
+from pybernetes.formats.x509 import names_of
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.subjects import names_of
 
 from ..config import Config
 

@@ -13,9 +13,9 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.events import EventRecorder
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.rules.pod_resources import amounts
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import until_tick_s
 
 from ..boundaries import contained
 from ..config import Config

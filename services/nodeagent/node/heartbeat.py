@@ -20,16 +20,16 @@ from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts import local_volumes, metrics_targets, node_agents
+from pybernetes.linux import activation
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.underlay import underlay_of
+from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport import activation
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import until_tick_s
 
 from ..boundaries import BUGS, contained
 from ..config import Config

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..config import Config
 from ..core.images.garbage import Disk, Policy, removable, surplus_bytes

@@ -23,13 +23,13 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.signing_requests import ByClient, Refused
 from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc import channel as rpc_channel
 from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts.signers import PREVIOUS_CERTIFICATE
 from pybernetes.formats import yaml_values
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..config import Config
 from ..core.node.certificates import CLIENT, SERVING, Purpose, request_tree, rotation_deadline

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.formats.certificate_subjects import subject_of
+from pybernetes.formats.x509 import validity_of
 from pybernetes.linux.files import replace_file
-from pybernetes.transport.subjects import validity_of
 
 from ..core.node.certificates import Purpose
 

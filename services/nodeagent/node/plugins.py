@@ -13,10 +13,10 @@ from typing import Any, Final, Protocol
 
 import grpc
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.channel import dial
 from pybernetes.linux.directory_watcher import DirectoryWatcher
 from pybernetes.linux.files import short_path
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.rpc.csi import registration_pb2 as pb

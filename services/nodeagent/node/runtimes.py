@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.linux import IS_LINUX
+from pybernetes.logs import get_logger
 
 from ..cgroups.pods import PodGroups, open_groups
 from ..config import Config

@@ -6,7 +6,7 @@ from typing import Final
 
 from pybernetes.component import yaml_text
 from pybernetes.component.config import ConfigError
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..config import Config
 from ..core.node.settings import Seconds, Settings, settings_of

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.client.events import EventRecorder
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..config import Config
 from ..core.node.settings import Settings

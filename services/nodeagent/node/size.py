@@ -1,7 +1,7 @@
 """Enforces the node's size and reserved resources on its pods together."""
 
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
+from pybernetes.logs import get_logger
 
 from ..cgroups.pods import PodGroups
 from ..core.resources.groups import resources_of

@@ -3,8 +3,8 @@
 from pathlib import Path
 from typing import Final
 
-from pybernetes.component.logs import get_logger
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup
 
 from ..pods import termination
 from ..runtime.protocol import ContainerRuntime

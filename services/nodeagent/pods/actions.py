@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..boundaries import contained, restarted
 from ..cgroups.pods import PodGroups

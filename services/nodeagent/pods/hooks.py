@@ -9,7 +9,7 @@ from collections.abc import Callable
 import msgspec
 
 from pybernetes.api.core_v1 import Container, HTTPGetAction, LifecycleHandler
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from . import http_probe
 from .prober import Prober, UnknownPort, port_number

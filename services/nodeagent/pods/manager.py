@@ -9,8 +9,8 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import key_of
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Blocked
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 from ..boundaries import contained, restarted

@@ -9,7 +9,7 @@ from time import perf_counter
 
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
 from pybernetes.component import timers
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.releases import DEFAULT, Release
 
 from ..boundaries import contained, raise_if_exhausted

@@ -15,7 +15,7 @@ from pybernetes.api.core_v1 import (
 from pybernetes.api.node_v1 import RuntimeClass
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound, Unavailable
 from pybernetes.rules import volumes
 

@@ -9,7 +9,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import ContainerUser, LinuxContainerUser, Node, Pod, PodStatus
 from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 
 from ..core.pods.container_status import Report

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Final
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..boundaries import raise_if_exhausted
 from ..core.pods.resolver import Resolver, parse

@@ -7,8 +7,8 @@ from pybernetes.api.core_v1 import ConfigMap, Pod
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.pod_rules import CONFIG_MAP, KEY
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import NotFound
 
 from ..config import Config

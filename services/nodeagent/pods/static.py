@@ -6,8 +6,8 @@ from pathlib import Path
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.kinds import key_of
 from pybernetes.component import yaml_text
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.directory_watcher import DirectoryWatcher
+from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Json
 
 from ..boundaries import raise_if_exhausted

@@ -18,11 +18,10 @@ from pybernetes.api.core_v1 import Pod, ResourceRequirements
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import timers
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict
 from pybernetes.primitives.backoff import doubled_s
-from pybernetes.transport.tasks import TaskGroup
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import TaskGroup, until_tick_s
 
 from ..boundaries import contained, raising
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status

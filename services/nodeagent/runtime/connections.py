@@ -6,8 +6,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
-from pybernetes.transport.tasks import TaskGroup
 
 from .localhost import connected
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Protocol
 
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.images.pull_credentials import Login
 from ..core.pods.observed import Handler, Image, Limits, Observed

@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import list_and_watch
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.reflector import Cursor, Watch
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 SCHEDULED: Final = "spec.nodeName!="

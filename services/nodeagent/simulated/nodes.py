@@ -10,12 +10,12 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
+from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.node.report import VERSION
 from ..core.simulated import nodes

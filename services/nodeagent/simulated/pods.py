@@ -19,12 +19,12 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component import timers
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.memo import intern
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of

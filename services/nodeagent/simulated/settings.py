@@ -5,8 +5,8 @@ from pathlib import Path
 
 from pybernetes.component import yaml_text
 from pybernetes.component.config import ConfigError
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.directory_watcher import DirectoryWatcher
+from pybernetes.logs import get_logger
 
 from ..core.simulated.settings import Settings, settings_of
 from ..uninterrupted import in_thread

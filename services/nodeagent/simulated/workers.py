@@ -2,8 +2,8 @@
 
 from collections.abc import Awaitable, Callable
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 log = get_logger("workers")

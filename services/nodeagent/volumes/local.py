@@ -13,10 +13,10 @@ from pybernetes.api.core_v1 import PersistentVolume
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts import local_volumes
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..config import Config
 from ..core.volumes.kinds import Local

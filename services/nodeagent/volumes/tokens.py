@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 from pybernetes.api.core_v1 import Node, Pod, ServiceAccount
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.node_agents import REFRESH_TOKENS, TOKENS_REFRESHED
+from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json

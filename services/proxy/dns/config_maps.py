@@ -14,10 +14,10 @@ import msgspec
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
 from pybernetes.formats import coredns
 from pybernetes.linux.files import replace_file
+from pybernetes.logs import get_logger
 
 from ..config import Config
 from ..core import stub_domains, wire

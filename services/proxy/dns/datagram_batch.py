@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from ctypes import POINTER, Structure, c_char, c_int, c_size_t, c_uint, c_void_p
 from mmap import MAP_PRIVATE, mmap
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.libc import libc
+from pybernetes.logs import get_logger
 
 from ..relay.datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX, Address
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..core import resolvers, wire
 from ..core.answers import Chase, Forward, chase_response

@@ -15,8 +15,8 @@ from typing import cast
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
+from pybernetes.logs import get_logger
 
 from ..config import Config
 from ..core.answers import decide

@@ -12,10 +12,10 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.files import replace_file
+from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FILTER, Restriction
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..config import Config, cluster_networks, has_host_bridge, protected_networks
 from ..core import firewall, nft, openings

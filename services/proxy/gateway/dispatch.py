@@ -4,8 +4,8 @@ from dataclasses import replace
 from time import monotonic
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.formats.http1 import HttpError
+from pybernetes.logs import get_logger
 
 from ..core.gateway import filters
 from ..core.gateway.messages import Origin, Request, error_response

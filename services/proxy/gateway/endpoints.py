@@ -12,8 +12,8 @@ from weakref import WeakValueDictionary
 
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer
-from pybernetes.component.logs import get_logger
 from pybernetes.formats.http1 import HttpError
+from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 
 from ..core.balancer import Balancer, Load

@@ -5,8 +5,8 @@ from dataclasses import replace
 from time import monotonic
 
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.logs import get_logger
 from pybernetes.formats.http1 import Fields, HttpError
+from pybernetes.logs import get_logger
 
 from ..core.gateway import access, cors, sessions
 from ..core.gateway.access import Denied

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer
-from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import gauge
+from pybernetes.logs import get_logger
 
 from ..core.balancer import Load
 from ..core.gateway.client_hello import MalformedHello

@@ -12,9 +12,9 @@ from typing import Final
 from pybernetes.api.core_v1 import Node
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.netlink import Netlink, NextHop
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup
 
 from ..config import Config
 from ..core import firewall, machines

@@ -13,9 +13,9 @@ from contextlib import contextmanager, suppress
 from ipaddress import IPv4Network
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux import netlink
 from pybernetes.linux.netlink import RTMSG, Netlink, attribute, number_attribute, number_in
+from pybernetes.logs import get_logger
 
 from . import port_rules
 from .port_rules import FRA_DST, FRA_PRIORITY, PortRules

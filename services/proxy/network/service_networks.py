@@ -12,8 +12,8 @@ from typing import Final
 from pybernetes.api.networking_v1 import ServiceCIDR
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.netlink import Netlink
+from pybernetes.logs import get_logger
 
 from ..core.service_routes import SPECIAL, Networks
 from ..firewall.pod_network import Firewall

@@ -14,9 +14,9 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import T, key_of
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..config import Config, has_host_bridge
 from ..core.nodes import MACHINES

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts import policy_table
+from pybernetes.logs import get_logger
 
 from ..core import nft
 from ..core.policy import ruleset

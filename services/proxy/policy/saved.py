@@ -11,9 +11,9 @@ from pathlib import Path
 
 import msgspec
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
+from pybernetes.logs import get_logger
 
 from ..core.policy.state import State, Update
 from ..sync.snapshot import UPDATES_BYTES_MIN

@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Iterator
 from mmap import mmap
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..core.balancer import Load
 from ..core.outliers import Outliers

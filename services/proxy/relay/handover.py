@@ -21,10 +21,10 @@ from typing import Final
 
 import msgspec
 
-from pybernetes.component.logs import get_logger
+from pybernetes.linux import activation
 from pybernetes.linux.files import socket_address
-from pybernetes.transport import activation
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup
 
 from .bound import Bound, Key
 

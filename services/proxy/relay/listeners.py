@@ -14,7 +14,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..core.balancer import Balancer, Load
 from ..core.outliers import Outliers

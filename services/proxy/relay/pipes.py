@@ -3,7 +3,7 @@
 import os
 from fcntl import fcntl
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 PIPE_BYTES = 256 << 10
 """The pipe capacity: the most that is held for one stalled reader."""

@@ -13,13 +13,13 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.rootless_network import (
     NODE_HOST_NUMBER,
     SOCKETS_MAX,
     RootlessNetwork,
     port_on_host,
 )
+from pybernetes.logs import get_logger
 
 from ..core import firewall, nft
 from ..core.outliers import Outliers

@@ -21,8 +21,8 @@ from contextlib import ExitStack, contextmanager
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.libc import checked, libc
+from pybernetes.logs import get_logger
 
 from .sockets import listening_socket
 

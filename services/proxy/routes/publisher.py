@@ -17,10 +17,10 @@ import orjson
 from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import key_of
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts import ingress_ports
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.rootless_network import port_on_host
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.machinery.resource import Json

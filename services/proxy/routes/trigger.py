@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from pybernetes.api.core_v1 import Service
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import T
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS, SERVICE, URLS_FILE
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup
 
 from ..config import serves_ingress
 from ..core.table import Front, Route

@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable, Iterator
 
 from pybernetes.client.kinds import Kind
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 

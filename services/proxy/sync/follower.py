@@ -15,9 +15,9 @@ from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import key_of
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.linux.rootless_network import moved
+from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 from pybernetes.rules import host_ports
 

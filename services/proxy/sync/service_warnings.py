@@ -4,7 +4,7 @@ from pybernetes.api.core_v1 import Pod, Service
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ..core.table import Refusal, Route
 

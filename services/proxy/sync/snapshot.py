@@ -16,9 +16,9 @@ import msgspec
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
+from pybernetes.logs import get_logger
 
 from ..core.compiler import Key, by_service
 from ..core.host_ports import NodeClaims

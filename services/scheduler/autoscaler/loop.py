@@ -9,9 +9,9 @@ from typing import Final, Protocol
 from pybernetes.api.core_v1 import Node
 from pybernetes.component import timers
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 
 from ..core.autoscaling import scale_down, scale_up

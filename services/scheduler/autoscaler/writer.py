@@ -13,15 +13,15 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
 from pybernetes.contracts.node_autoscaling import (
     NOT_TRIGGERED,
     SCALE_DOWN_FAILED,
     SCALE_DOWN_STATUS,
 )
 from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.autoscaling.drain import TAINT, with_taints
 from ..core.autoscaling.scale_down import ScaleDown

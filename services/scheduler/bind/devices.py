@@ -8,7 +8,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import device_claims

@@ -6,7 +6,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 

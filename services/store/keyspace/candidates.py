@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from copy import copy
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb

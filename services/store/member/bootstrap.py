@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from hashlib import sha256
 from pathlib import Path
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
+from pybernetes.logs import get_logger
 from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config

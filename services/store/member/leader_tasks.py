@@ -2,7 +2,7 @@
 
 import asyncio
 
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import until_tick_s
 
 from ..core.command import Compact, LeaseExpire, LeaseRestart
 from ..core.compaction import Compaction, KeepAll

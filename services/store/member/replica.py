@@ -10,8 +10,8 @@ import msgspec
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.crashes import Fatal
-from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
+from pybernetes.logs import get_logger
 
 from ..config import Config
 from ..core.command import MemberPublish

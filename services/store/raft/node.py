@@ -18,7 +18,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from pybernetes.component.clock import Clock
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import until_tick_s
 
 from ..core.errors import (
     LearnerNotReady,

@@ -11,16 +11,15 @@ from contextlib import suppress
 from itertools import chain
 from typing import Protocol
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles, client_ssl_context, server_ssl_context
+from pybernetes.logs import get_logger
+from pybernetes.tasks import TaskGroup, until_tick_s
 from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.ca_bundles import CHECK_S
 from pybernetes.transport.key_pairs import ReloadingContext
 from pybernetes.transport.listener import Listener as Socket
 from pybernetes.transport.listener import listen as listen_on
-from pybernetes.transport.tasks import TaskGroup
 from pybernetes.transport.tcp import end_when_unacknowledged
-from pybernetes.transport.ticks import until_tick_s
 
 from ..core.members import Member, address
 from . import messages

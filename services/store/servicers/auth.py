@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.rpc.etcd import auth_pb2, rpc_auth_pb2_grpc
 from pybernetes.rpc.etcd import rpc_auth_pb2 as pb
 

@@ -5,7 +5,7 @@ import random
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.command import MemberAdd, MemberPromote, MemberRemove, MembershipChange, MemberUpdate
 from ..core.errors import StoreError, UnhealthyCluster

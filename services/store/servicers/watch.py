@@ -6,7 +6,7 @@ from typing import Any
 import grpc
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..core.command import Range
 from ..core.errors import NoLeader, StoreError

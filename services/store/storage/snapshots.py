@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from threading import Lock
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core import snapshot

@@ -13,8 +13,8 @@ from itertools import count
 from pathlib import Path
 from threading import Lock
 
-from pybernetes.component.logs import get_logger
 from pybernetes.linux.files import allocate
+from pybernetes.logs import get_logger
 
 FILE = "reserve"
 RESERVE_BYTES = 8 << 20

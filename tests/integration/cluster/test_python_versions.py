@@ -13,7 +13,7 @@ TIMEOUT_S = 500
 SUPPORTED = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
 OTHERS = [each for each in SUPPORTED if not sys.version.startswith(f"{each}.")]
 TEST_TOOLS = ("hypothesis", "pytest-asyncio", "pytest-timeout", "pytest-xdist")
-TESTS = ("test_client_certificates.py", "test_tasks.py")
+TESTS = ("transport/test_client_certificates.py", "test_tasks.py")
 
 
 @pytest.mark.needs("micromamba")
@@ -25,6 +25,6 @@ def test_the_hooks_of_ssl_and_asyncio_work(version: str, tmp_path: Path) -> None
     run(*create, f"--prefix={tmp_path}/python", f"python={version}", timeout_s=TIMEOUT_S)
     install = (sys.executable, "-m", "uv", "pip", "install", f"--python={python}")
     run(*install, f"--constraint={ROOT}/constraints.txt", "--editable", ROOT, *TEST_TOOLS)
-    tests = (f"{ROOT}/tests/unit/pybernetes/transport/{each}" for each in TESTS)
+    tests = (f"{ROOT}/tests/unit/pybernetes/{each}" for each in TESTS)
     options = ("-q", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/tests")
     assert " passed" in run(python, "-m", "pytest", *options, *tests)

@@ -15,6 +15,7 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.contracts.node_autoscaling import TO_BE_DELETED
+from pybernetes.logs import write_to
 from pybernetes.services.controller.core import pods
 from pybernetes.services.nodeagent.core.simulated import nodes
 from pybernetes.services.nodeagent.core.simulated.settings import settings_of
@@ -23,7 +24,6 @@ from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.plugins.registry import profile_of
 from pybernetes.services.scheduler.core.schedule import first_rejection
 from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
-from pybernetes.transport.log import write_to
 from tests.support.loop import simulate
 from tests.support.simulated_cluster import components
 from tests.support.simulated_cluster.api import Api

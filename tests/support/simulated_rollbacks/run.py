@@ -8,9 +8,9 @@ from functools import partial
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.contracts import auto_rollback
 from pybernetes.contracts.auto_rollback import ENABLED, ROLLED_BACK
+from pybernetes.logs import write_to
 from pybernetes.machinery import conditions, errors, well_known
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.log import write_to
 from tests.support.loop import simulate
 from tests.support.object_store import ObjectRef, Selection
 from tests.support.simulated_cluster import components

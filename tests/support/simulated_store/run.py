@@ -4,8 +4,8 @@ import asyncio
 import random
 from contextvars import copy_context
 
+from pybernetes.logs import NullOutput, write_to
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.log import NullOutput, write_to
 from tests.support.tcp import TcpLoop
 
 from .clients import Client, Traffic

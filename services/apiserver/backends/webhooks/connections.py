@@ -12,6 +12,7 @@ from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.transport.http.exchange import Exchange
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.pipes import Pipe
 
@@ -19,7 +20,6 @@ from ..agents import Nodes
 from ..direct import dialled
 from ..resolving import Upstream, connected
 from ..tls_pipe import TlsPipe, secured
-from ..upstream import Exchange
 
 RESPONSE_BYTES_MAX = 64 << 20
 """Maximum response size, enough for a list of converted objects."""

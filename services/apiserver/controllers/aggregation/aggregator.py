@@ -1,6 +1,6 @@
 """Runs the APIService controllers. Code for extension API servers is loaded on demand."""
 
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from .parts import Parts
 

@@ -12,14 +12,14 @@ from typing import Final
 
 import orjson
 
-from pybernetes.component.logs import get_logger
 from pybernetes.formats.go_json import unmarshal
+from pybernetes.logs import get_logger
 from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ...backends.webhooks.calls import JSON_TYPE, SERVICES, SLICES
 from ...backends.webhooks.identity import Identity

@@ -18,7 +18,7 @@ from typing import IO, Final
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Json
 
 STAMP: Final = "%Y-%m-%dT%H-%M-%S"

@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Json
 
 TIMEOUT_S: Final = 30.0

@@ -17,8 +17,8 @@ from google.protobuf.message import DecodeError
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
-from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc.channel import dial
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Internal
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.kms import v2_pb2 as pb

@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ...core import encryption_settings
 from ...core.encryption_settings import Encrypted

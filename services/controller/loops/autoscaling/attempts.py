@@ -2,7 +2,7 @@
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 

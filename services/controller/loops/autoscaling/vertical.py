@@ -14,7 +14,7 @@ from pybernetes.api.metrics_v1beta1 import PodMetrics
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 
 from ...config import Config

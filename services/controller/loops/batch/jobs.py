@@ -6,7 +6,7 @@ from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.kinds import Key, key_of
 from pybernetes.machinery import errors
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ...caches import controlled, controller_keys, owners_of, selector_key
 from ...config import Config

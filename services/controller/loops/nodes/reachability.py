@@ -5,10 +5,10 @@ from datetime import datetime
 
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ...config import Config
 from ..parts import ControllerContext, Loop

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import grpc
 
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.rpc.cri import v1_pb2 as pb
 
 from ...config import Config

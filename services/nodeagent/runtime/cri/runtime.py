@@ -18,7 +18,7 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.linux.pids import gone
 from pybernetes.rpc.cri import v1_pb2 as pb
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ...config import Config
 from ...core.node.settings import Settings

@@ -16,7 +16,7 @@ import aiohttp
 import orjson
 
 from pybernetes.component.clock import Clock, SystemClock
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 
 from ...config import Config
 from ...core.node.settings import Settings

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from pybernetes.linux.pids import gone
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 from ..container_process import send_signal
 

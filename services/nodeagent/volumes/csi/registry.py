@@ -15,7 +15,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.api.storage_v1 import CSIDriver, CSINode
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.rpc.csi import registration_pb2 as pb
 from pybernetes.rpc.csi.v1_pb2 import NodeGetInfoResponse

@@ -13,7 +13,7 @@ PRELUDE = """
 import sys
 from pathlib import Path
 from pybernetes.cluster.programs import write_to
-from pybernetes.component.logs import get_logger
+from pybernetes.logs import get_logger
 log = Path(sys.argv[1])
 write_to(log)
 """

@@ -6,8 +6,8 @@ import pytest
 
 from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.backends.resolving import Upstream
-from pybernetes.services.apiserver.backends.upstream import Exchange, Head
 from pybernetes.services.apiserver.http.extensions import Extension, identity_of
+from pybernetes.transport.http.exchange import Exchange, Head
 
 
 def test_user_is_encoded_in_x_remote_headers_with_escaped_extra_keys() -> None:

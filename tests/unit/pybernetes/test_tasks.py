@@ -3,7 +3,7 @@ import sys
 
 import pytest
 
-from pybernetes.transport.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup
 
 before_3_13 = pytest.mark.skipif(
     sys.version_info >= (3, 13), reason="asyncio's own group cancels a cancelled parent again"

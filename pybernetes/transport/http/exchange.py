@@ -1,4 +1,4 @@
-"""One HTTP/1.1 exchange with a proxied backend, over any byte stream."""
+"""One HTTP/1.1 request to a backend and its response, over any byte stream."""
 
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import contextmanager

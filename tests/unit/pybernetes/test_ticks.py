@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from pybernetes.transport.ticks import until_tick_s
+from pybernetes.tasks import until_tick_s
 from tests.support.loop import simulate
 
 

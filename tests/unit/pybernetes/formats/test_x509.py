@@ -14,9 +14,9 @@ from cryptography.x509.oid import NameOID
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pybernetes.formats.x509 import Names, end_of, names_of
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.services.apiserver.auth import authn
-from pybernetes.transport.subjects import Names, end_of, names_of
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.formats.http1 import HEAD_BYTES_MAX
 from pybernetes.machinery.errors import Unavailable
-from pybernetes.services.apiserver.backends.upstream import Exchange
+from pybernetes.transport.http.exchange import Exchange
 
 
 class FakeConnection:

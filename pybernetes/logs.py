@@ -1,4 +1,4 @@
-"""The transport's structured log lines: an event and its fields.
+"""Structured logs: one line per decision, an event and its fields.
 
 This is independent of structlog's global configuration, which belongs to the importing application.
 The output is a context variable, since several services may share one process.
@@ -96,3 +96,8 @@ _PROCESSORS: list[structlog.typing.Processor] = [
         key_order=["timestamp", "level", "program", "component", "event"], drop_missing=True
     ),
 ]
+
+
+def configure(program: str) -> None:
+    """Add the program's name to every log line of this context and its child tasks."""
+    structlog.contextvars.bind_contextvars(program=program)
