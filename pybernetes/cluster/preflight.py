@@ -12,8 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, parse
-from pybernetes.linux.gvisor import is_gvisor
-from pybernetes.linux.machine import has_capabilities
+from pybernetes.linux.machine import has_capabilities, is_gvisor
 from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from pybernetes.formats.pem import certificates_in
+from pybernetes.formats.certificates import certificates_in
 from pybernetes.primitives.dataclass import dataclass
 
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN

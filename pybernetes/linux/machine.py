@@ -1,7 +1,8 @@
-"""The machine's counters, and this process's share of it. Without /proc, psutil provides them."""
+"""The machine's identity and counters, and this process's share. Without /proc, psutil has them."""
 
 import os
 import sys
+from functools import cache
 from pathlib import Path
 
 from . import IS_LINUX
@@ -67,3 +68,20 @@ def has_capabilities(mask: int) -> bool:
         return False
     effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
     return int(effective, 16) & mask == mask
+
+
+def is_gvisor() -> bool:
+    """Return whether this process runs in a gVisor sandbox, whose kernel is called the Sentry."""
+    return os.path.exists("/proc/sentry-meminfo")
+
+
+@cache
+def boot_id() -> str:
+    """Return the kernel's boot ID, or the time of the boot if it has none (gVisor, macOS).
+
+    Pids, start times and unflushed files do not outlast a boot.
+    """
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    except (FileNotFoundError, PermissionError):
+        return cpu_stat().partition("\nbtime ")[2].split()[0]

@@ -7,7 +7,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
-from pybernetes.formats.pem import certificates_in
+from pybernetes.formats.certificates import certificates_in
 from pybernetes.linux.memory_files import path_to
 from pybernetes.logs import get_logger
 from pybernetes.tasks import until_tick_s

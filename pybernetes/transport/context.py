@@ -7,12 +7,11 @@ from typing import Any, NoReturn
 import grpc
 
 from .http2 import ServerStream
-from .identity import auth_context, peer_name
 from .inbox import Inbox
 from .messages import prefix, too_large
 from .metadata import Pairs, from_headers, to_headers
 from .methods import Method
-from .peer import Peer
+from .peer import Peer, auth_context, peer_name
 from .status import OK, encode_details
 
 RESPONSE_HEADERS = ((b":status", b"200"), (b"content-type", b"application/grpc"))

@@ -22,23 +22,27 @@ from pybernetes.tasks import TaskGroup
 
 from .bind.cycle import BindingCycle
 from .bind.pods import Outcome
-from .core.backoff import BACKOFF, Backoff
 from .core.cluster import Cluster
 from .core.decide import best_still_feasible, decide, unschedulable_after_extenders
 from .core.extenders import ExtenderResult
 from .core.framework import Change, PluginError, PodInfo, Profile, hints_of, scheduler_of
 from .core.nominations import Nominations
 from .core.preemption import PreemptionEvaluator
-from .core.queue import Queued, SchedulingQueue, State
+from .core.queue import BACKOFF, Backoff, Queued, SchedulingQueue, State
 from .core.schedule import Unschedulable
 from .core.volumes import Plan
 from .extenders import ExtenderError, Extenders
-from .follow.attachments import ATTACHMENTS, follow_attachments
 from .follow.devices import DEVICES, follow_devices
 from .follow.nodes import NODES, follow_nodes
 from .follow.owners import OWNERS, follow_owners
-from .follow.storage_capacity import STORAGE_CAPACITY, follow_storage_capacity
-from .follow.volumes import VOLUMES, follow_volumes
+from .follow.volumes import (
+    ATTACHMENTS,
+    STORAGE_CAPACITY,
+    VOLUMES,
+    follow_attachments,
+    follow_storage_capacity,
+    follow_volumes,
+)
 from .preempt import Evictor, Preemptor
 from .report.attempts import Attempts, Result
 from .report.events import Reporter

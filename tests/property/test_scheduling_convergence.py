@@ -12,13 +12,12 @@ import pytest
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.resource import Json
 from pybernetes.rules.pod_resources import PODS
-from pybernetes.services.scheduler.core.backoff import BACKOFF
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins.registry import default_profile
-from pybernetes.services.scheduler.core.queue import UNSCHEDULABLE_MAX_S, SchedulingQueue
+from pybernetes.services.scheduler.core.queue import BACKOFF, UNSCHEDULABLE_MAX_S, SchedulingQueue
 from pybernetes.services.scheduler.core.schedule import Assigned
 from tests.support import generated_clusters as generated
 

@@ -13,8 +13,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.trust import TlsFiles
-from pybernetes.formats import ca_keys
-from pybernetes.formats.certificate_subjects import subject_in, subject_of
+from pybernetes.formats import certificates
+from pybernetes.formats.certificates import subject_in, subject_of
 from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 
@@ -51,7 +51,7 @@ def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pyberne
     if cert_file.exists() and key_file.exists():
         certificate = x509.load_pem_x509_certificate(cert_file.read_bytes())
         try:
-            key = ca_keys.key_of(certificate, key_file.read_bytes())
+            key = certificates.key_of(certificate, key_file.read_bytes())
         except ValueError as error:
             raise ValueError(f"{key_file}: {error}") from error
         if not isinstance(key, ec.EllipticCurvePrivateKey):

@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from pybernetes.formats.pem import certificates_in
+from pybernetes.formats.certificates import certificates_in
 from pybernetes.transport.ca_bundles import ca_bundle
-from pybernetes.transport.identity import AuthContext, auth_context, peer_name
 from pybernetes.transport.metadata import to_headers
-from pybernetes.transport.peer import Peer
+from pybernetes.transport.peer import AuthContext, Peer, auth_context, peer_name
 from pybernetes.transport.relay import Relay
 from pybernetes.transport.revocations import Revocations
 from pybernetes.transport.status import NO_CREDENTIALS

@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.contracts import node_size
-from pybernetes.linux.boot import boot_id
-from pybernetes.linux.machine import meminfo
+from pybernetes.linux.machine import boot_id, meminfo
 
 from ..config import Config
 from ..core.node.report import Machine, capacity_of, memory_of

@@ -4,8 +4,7 @@ import os
 from functools import lru_cache
 from typing import Final
 
-from pybernetes.linux.gvisor import is_gvisor
-from pybernetes.linux.machine import has_capabilities
+from pybernetes.linux.machine import has_capabilities, is_gvisor
 
 from .user_namespace import is_inside
 

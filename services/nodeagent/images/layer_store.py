@@ -22,8 +22,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import sync_directory
+from pybernetes.linux.machine import boot_id
 
 from ..core.images.garbage import CachedLayer, surplus_layers
 from ..host import folders, usage

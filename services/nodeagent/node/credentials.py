@@ -17,7 +17,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError, overlaid
 from pybernetes.component.tls import TlsFiles, tls_files
 from pybernetes.contracts import node_agents
-from pybernetes.formats.pem import certificates_in
+from pybernetes.formats.certificates import certificates_in
 from pybernetes.formats.x509 import names_of
 from pybernetes.primitives.dataclass import dataclass
 

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.formats.certificate_subjects import subject_of
+from pybernetes.formats.certificates import subject_of
 from pybernetes.formats.x509 import validity_of
 from pybernetes.linux.files import replace_file
 

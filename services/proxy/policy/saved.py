@@ -11,8 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.machine import boot_id
 from pybernetes.logs import get_logger
 
 from ..core.policy.state import State, Update

@@ -16,8 +16,8 @@ import msgspec
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.machine import boot_id
 from pybernetes.logs import get_logger
 
 from ..core.compiler import Key, by_service

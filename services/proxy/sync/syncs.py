@@ -6,8 +6,8 @@ from time import monotonic
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.component.clock import Clock
 from pybernetes.component.metrics import Histogram
-from pybernetes.contracts.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.machinery import timestamps
+from pybernetes.machinery.well_known import LAST_CHANGE_TRIGGER_TIME
 
 DURATIONS_S = tuple(0.001 * 2**exponent for exponent in range(15))
 LATENCIES_S = (0.25, 0.5, *range(1, 60), *range(60, 120, 5), *range(120, 301, 30))

@@ -19,11 +19,10 @@ from ..core.autoscaling.simulation import is_daemon
 from ..core.cluster import Cluster
 from ..core.disruption_budgets import PdbIndex
 from ..core.framework import Change, PodInfo, scheduler_of
-from ..follow.attachments import follow_attachments
 from ..follow.devices import follow_devices
 from ..follow.nodes import follow_nodes
 from ..follow.owners import follow_owners
-from ..follow.volumes import follow_volumes
+from ..follow.volumes import follow_attachments, follow_volumes
 from ..loop import FINISHED
 from ..profiles import profiles_of
 

@@ -313,3 +313,11 @@ def scaled(scores: Mapping[str, int], *, fewer_is_better: bool = False) -> dict[
         else SCORE_MAX * score // largest
         for name, score in scores.items()
     }
+
+
+class Wake(Protocol):
+    """Retries the unschedulable pods that a change may help."""
+
+    def __call__(self, changes: frozenset[Change], *, claim: str = "") -> None:
+        """`claim` restricts the retry to the pods that use it."""
+        ...

@@ -8,8 +8,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.rules import device_claims
 
 from ..core.devices.inventory import Devices
-from ..core.framework import Change
-from .wake import Wake
+from ..core.framework import Change, Wake
 
 DEVICES = (ResourceClaim, DeviceClass, ResourceSlice)
 

@@ -6,8 +6,7 @@ from pybernetes.api.core_v1 import Namespace, Node
 from pybernetes.client.informer import Informers
 
 from ..core.cluster import Cluster
-from ..core.framework import Change
-from .wake import Wake
+from ..core.framework import Change, Wake
 
 NODES = (Node, Namespace)
 

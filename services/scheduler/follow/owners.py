@@ -6,9 +6,8 @@ from pybernetes.client.informer import Informers
 from pybernetes.machinery import labels
 from pybernetes.machinery.labels import Selector
 
-from ..core.framework import Change
+from ..core.framework import Change, Wake
 from ..core.owner_selectors import OwnerSelectors
-from .wake import Wake
 
 OWNERS = (Service, ReplicaSet, StatefulSet, ReplicationController)
 

@@ -1,14 +1,21 @@
-"""Watches PVCs, PVs and StorageClasses."""
+"""Watches PVCs, PVs, StorageClasses, attached volumes and the capacity of CSI drivers."""
 
 from collections.abc import Callable
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
-from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.api.storage_v1 import (
+    CSIDriver,
+    CSINode,
+    CSIStorageCapacity,
+    StorageClass,
+    VolumeAttachment,
+)
 from pybernetes.client.informer import Informers
 
-from ..core.framework import Change
+from ..core.attachments import Attachments
+from ..core.framework import Change, Wake
+from ..core.storage_capacity import StorageCapacity
 from ..core.volumes import Volumes, key_of
-from .wake import Wake
 
 VOLUMES = (PersistentVolumeClaim, PersistentVolume, StorageClass)
 
@@ -49,3 +56,51 @@ def follow_volumes(
     informers.of(PersistentVolumeClaim).add_handler(on_claim)
     informers.of(PersistentVolume).add_handler(on_volume)
     informers.of(StorageClass).add_handler(on_class)
+
+
+ATTACHMENTS = (CSINode, VolumeAttachment)
+
+
+def follow_attachments(informers: Informers, attachments: Attachments, wake: Wake) -> None:
+    """Sync `attachments` with the informers; call `wake` when a node may have more capacity."""
+
+    def on_node(old: CSINode | None, new: CSINode | None) -> None:
+        if new is not None:
+            if attachments.set_limits(new):
+                wake(frozenset({Change.ATTACHMENTS}))
+        elif old is not None:
+            attachments.remove_limits(old.metadata.name)
+
+    def on_attachment(old: VolumeAttachment | None, new: VolumeAttachment | None) -> None:
+        if new is not None:
+            attachments.attach(new)
+        elif old is not None:
+            attachments.detach(old)
+            wake(frozenset({Change.ATTACHMENTS}))
+
+    informers.of(CSINode).add_handler(on_node)
+    informers.of(VolumeAttachment).add_handler(on_attachment)
+
+
+STORAGE_CAPACITY = (CSIDriver, CSIStorageCapacity)
+
+
+def follow_storage_capacity(informers: Informers, capacity: StorageCapacity, wake: Wake) -> None:
+    """Sync `capacity` with the informers."""
+
+    def on_driver(old: CSIDriver | None, new: CSIDriver | None) -> None:
+        if new is not None and new.spec.storage_capacity:
+            capacity.drivers.add(new.metadata.name)
+        elif old is not None and old.spec.storage_capacity:
+            capacity.drivers.discard(old.metadata.name)
+            wake(frozenset({Change.STORAGE_CAPACITY}))
+
+    def on_capacity(old: CSIStorageCapacity | None, new: CSIStorageCapacity | None) -> None:
+        if old is not None:
+            capacity.remove(old)
+        if new is not None:
+            capacity.add(new)
+            wake(frozenset({Change.STORAGE_CAPACITY}))
+
+    informers.of(CSIDriver).add_handler(on_driver)
+    informers.of(CSIStorageCapacity).add_handler(on_capacity)

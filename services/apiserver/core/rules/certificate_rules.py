@@ -7,7 +7,7 @@ block are less detailed than those of Go's parser.
 import re
 from typing import Final
 
-from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.formats.certificates import subject_in
 
 REQUEST: Final = "CERTIFICATE REQUEST"
 CERTIFICATE: Final = "CERTIFICATE"

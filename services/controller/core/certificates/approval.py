@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.contracts import signers
-from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.formats.certificates import subject_in
 from pybernetes.machinery import timestamps, well_known
 from pybernetes.primitives.dataclass import dataclass
 

@@ -12,7 +12,7 @@ from pybernetes.api.certificates_v1 import (
     CertificateSigningRequestCondition,
 )
 from pybernetes.contracts import signers
-from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.formats.certificates import subject_in
 from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 

@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
-from pybernetes.formats import ca_keys
-from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.formats import certificates
+from pybernetes.formats.certificates import subject_in
 from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
 
@@ -116,7 +116,7 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
     from cryptography.hazmat.primitives import hashes, serialization
 
     issuer = x509.load_pem_x509_certificate(observed.ca.certificate)
-    key = ca_keys.key_of(issuer, observed.ca.key)
+    key = certificates.key_of(issuer, observed.ca.key)
     not_before, not_after = _validity(observed, issuer.not_valid_after_utc)
     builder = (
         x509.CertificateBuilder()

@@ -17,9 +17,9 @@ from pybernetes.api.discovery_v1 import (
     EndpointPort,
     EndpointSlice,
 )
-from pybernetes.contracts.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.machinery import timestamps, well_known
 from pybernetes.machinery.resource import Json
+from pybernetes.machinery.well_known import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import EndpointAddress, Endpoints, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions, EndpointSlice
-from pybernetes.contracts.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
+from pybernetes.machinery.well_known import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Create, Delete, Patch, RecordEvent, labels_patch, tree_of

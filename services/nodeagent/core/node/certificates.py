@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.formats.certificate_subjects import subject_of
+from pybernetes.formats.certificates import subject_of
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass

@@ -16,8 +16,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from pybernetes.linux.boot import boot_id
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
 

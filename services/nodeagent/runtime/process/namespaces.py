@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from pybernetes.linux.gvisor import is_gvisor
+from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 

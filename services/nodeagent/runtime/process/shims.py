@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from pybernetes.linux.boot import boot_id
+from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import gone, start_time
 from pybernetes.machinery.host_restrictions import Restriction
 

@@ -13,7 +13,7 @@ import msgspec
 
 from pybernetes.schema.validate import duplicate, required
 
-from ..backoff import BACKOFF, Backoff
+from ..queue import BACKOFF, Backoff
 from .arguments import ARGUMENTS, Arguments
 from .extenders import Extender, validate_extenders
 from .part import FieldErrors, Part, decode, forbidden, invalid

@@ -7,7 +7,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pybernetes.formats.certificate_subjects import subject_in
+from pybernetes.formats.certificates import subject_in
 from pybernetes.services.nodeagent.core.node.certificates import (
     CLIENT,
     SERVING,

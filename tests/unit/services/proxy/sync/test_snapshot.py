@@ -5,7 +5,7 @@ from pathlib import Path
 import msgspec
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.linux.boot import boot_id
+from pybernetes.linux.machine import boot_id
 from pybernetes.services.proxy.sync import snapshot
 from pybernetes.services.proxy.sync.snapshot import Entry, Observed, Update, Writer
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from pybernetes.api.core_v1 import Endpoints, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.contracts.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
+from pybernetes.machinery.well_known import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.services.controller.core.actions import Create, Delete, Patch
 from pybernetes.services.controller.core.networking import endpoints, endpointslice
 
