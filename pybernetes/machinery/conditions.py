@@ -21,6 +21,11 @@ def is_true(conditions: Iterable[Mapping[str, Any]] | None, type_: str) -> bool:
     return condition is not None and condition.get("status") == "True"
 
 
+def is_ready(obj: Any) -> bool:
+    """Return whether the Ready condition of a typed object, such as a Node or a Pod, is True."""
+    return any(each.type == "Ready" and each.status == "True" for each in obj.status.conditions)
+
+
 def put(
     conditions: Iterable[Json] | None,
     type_: str,

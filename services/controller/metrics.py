@@ -14,6 +14,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.metrics import labelled
 from pybernetes.component.workqueue_metrics import queue_metrics
 from pybernetes.machinery import well_known
+from pybernetes.machinery.conditions import is_ready
 
 from .shell import controllers_of
 
@@ -50,7 +51,7 @@ class ControllerMetrics:
     def _zones(self) -> "Iterator[Metric]":
         nodes = self._nodes.list()
         sizes = Counter(map(_zone, nodes))
-        unready = Counter(_zone(node) for node in nodes if not _is_ready(node))
+        unready = Counter(_zone(node) for node in nodes if not is_ready(node))
         healths = {zone: PERCENT * (1 - unready[zone] / size) for zone, size in sizes.items()}
         for name, help, values in (
             ("zone_size", "Nodes.", sizes),
@@ -71,7 +72,3 @@ def _zone(node: Node) -> str:
         node.metadata.labels.get(label, "") for label in (well_known.REGION, well_known.ZONE)
     )
     return f"{region}:\0:{zone}" if region or zone else ""
-
-
-def _is_ready(node: Node) -> bool:
-    return any(each.type == "Ready" and each.status == "True" for each in node.status.conditions)

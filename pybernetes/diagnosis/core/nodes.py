@@ -5,6 +5,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.contracts.node_autoscaling import SCALE_DOWN_STATUS
+from pybernetes.machinery.conditions import is_ready
 
 from .findings import WARNING, Ref, kubectl
 from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, created, pluralize, waiting
@@ -19,7 +20,7 @@ _PRESSURES: Final = {
 
 def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
     """Yield a node's faults. A cordoned node is healthy."""
-    if not _is_ready(node):
+    if not is_ready(node):
         yield _not_ready_cause(inquiry, node)
         return
     for each in node.status.conditions:
@@ -42,7 +43,7 @@ def not_ready(inquiry: Inquiry, name: str) -> Cause | None:
 
     def examine() -> Cause | None:
         node = inquiry.snapshot.get(Node, "", name)
-        return None if node is None or _is_ready(node) else _not_ready_cause(inquiry, node)
+        return None if node is None or is_ready(node) else _not_ready_cause(inquiry, node)
 
     return inquiry.once((Node, name), examine)
 
@@ -52,16 +53,11 @@ def all_not_ready(inquiry: Inquiry) -> Cause | None:
 
     def examine() -> Cause | None:
         nodes = inquiry.snapshot.list(Node)
-        if not nodes or not inquiry.snapshot.has_read(Node) or any(map(_is_ready, nodes)):
+        if not nodes or not inquiry.snapshot.has_read(Node) or any(map(is_ready, nodes)):
             return None
         return not_ready(inquiry, min(each.metadata.name for each in nodes))
 
     return inquiry.once(Node, examine)
-
-
-def _is_ready(node: Node) -> bool:
-    ready = condition(node, "Ready")
-    return ready is not None and ready.status == "True"
 
 
 def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:

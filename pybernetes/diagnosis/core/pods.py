@@ -8,6 +8,7 @@ from typing import Final
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
+from pybernetes.machinery.conditions import is_ready
 
 from . import changes, containers, node_fit, nodes, probes, storage
 from .findings import WARNING, LogRequest, Ref, kubectl
@@ -25,7 +26,7 @@ from .inquiry import (
     waiting,
 )
 from .probes import Run
-from .snapshot import controller_reference, is_plainly_healthy, is_ready
+from .snapshot import controller_reference, is_plainly_healthy
 
 SCHEDULER_GRACE: Final = timedelta(minutes=1)
 """The grace period for a pod that no scheduler has processed; thousands may be queued before it."""

@@ -8,6 +8,7 @@ from typing import Any, Final
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Container, ContainerPort, Pod, Service, ServicePort
 from pybernetes.machinery import labels, well_known
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.host_restrictions import USE_FULL
 
 from . import network_policies
@@ -22,7 +23,7 @@ from .inquiry import (
     message_of,
     waiting,
 )
-from .snapshot import WORKLOADS, is_ready, template_of
+from .snapshot import WORKLOADS, template_of
 
 CANDIDATES_MAX: Final = 1_000
 """The maximum candidates per kind in the search for similar labels."""

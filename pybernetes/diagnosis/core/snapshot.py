@@ -21,6 +21,7 @@ from pybernetes.api.core_v1 import (
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
 from pybernetes.services.proxy.core.routes.references import TlsSecret
@@ -287,11 +288,6 @@ def controller_reference(obj: Object) -> OwnerReference | None:
         if each.controller:
             return each
     return None
-
-
-def is_ready(pod: Pod) -> bool:
-    """Return whether a pod's Ready condition is True."""
-    return any(each.type == "Ready" and each.status == "True" for each in pod.status.conditions)
 
 
 def is_plainly_healthy(pod: Pod) -> bool:

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import Event, Service
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 
 from .findings import ERROR, WARNING, Ref, Severity, kubectl
 from .inquiry import EVENT_LIFETIME, Cause, Inquiry, condition, last_seen, last_transition
-from .snapshot import WebhookFailure, is_ready
+from .snapshot import WebhookFailure
 
 
 def check(inquiry: Inquiry, namespace: str = "", about: Ref | None = None) -> Iterator[Cause]:

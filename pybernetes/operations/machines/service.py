@@ -17,13 +17,13 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.server import Context, Identity, peer_identity
 from pybernetes.logs import get_logger
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.errors import ApiError, BadRequest, Conflict, Unauthorized, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
 from pybernetes.tasks import TaskGroup
 
 from .. import control_plane_files, joining
-from ..nodes import is_ready
 from . import client as calls
 from . import core, fencing, health, local, removal, roster, tokens
 from .core import Machine, Machines

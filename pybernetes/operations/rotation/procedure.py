@@ -18,10 +18,10 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts import node_agents
 from pybernetes.machinery import errors, timestamps, well_known
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 
-from ..nodes import is_ready
 from . import dependents, keys
 from .dependents import names
 from .peers import Peers

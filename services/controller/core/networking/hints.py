@@ -13,6 +13,7 @@ import msgspec
 from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointHints, ForNode, ForZone
 from pybernetes.machinery import quantity, well_known
+from pybernetes.machinery.conditions import is_ready
 
 MODE_ANNOTATIONS = (
     well_known.TOPOLOGY_HINTS,
@@ -34,7 +35,7 @@ def capacity(node: Node | None) -> tuple[str, int] | None:
     """Return a node's zone and CPU millicores; None if the node sends no traffic."""
     if node is None or not CONTROL_PLANE_LABELS.isdisjoint(node.metadata.labels):
         return None
-    if not any(each.type == "Ready" and each.status == "True" for each in node.status.conditions):
+    if not is_ready(node):
         return None
     cpu = quantity.milli(node.status.allocatable.get("cpu", "0"))
     return node.metadata.labels.get(well_known.ZONE, ""), cpu

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.networking_v1 import ServiceCIDR
 from pybernetes.machinery import timestamps
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -42,11 +43,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if deleted is None:
         if FINALIZER not in finalizers:
             yield Patch(cidr, {"metadata": {"finalizers": [*finalizers, FINALIZER]}})
-        elif not _is_ready(cidr):
+        elif not is_ready(cidr):
             yield _patch_ready(observed, is_ready=True)
     elif FINALIZER in finalizers:
         if _is_in_use(observed):
-            if _is_ready(cidr):
+            if is_ready(cidr):
                 yield _patch_ready(observed, is_ready=False)
         elif observed.now < deleted + DELETION_GRACE:
             yield RecheckAt(deleted + DELETION_GRACE)
@@ -60,7 +61,7 @@ def _is_in_use(observed: Observed) -> bool:
     other_networks = [
         network
         for other in observed.others
-        if other.metadata.deletion_timestamp is None and _is_ready(other)
+        if other.metadata.deletion_timestamp is None and is_ready(other)
         for network in _networks(other)
     ]
     networks = _networks(observed.cidr)
@@ -73,10 +74,6 @@ def _is_in_use(observed: Observed) -> bool:
 
 def _networks(cidr: ServiceCIDR) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
     return [ipaddress.ip_network(each) for each in cidr.spec.cidrs]
-
-
-def _is_ready(cidr: ServiceCIDR) -> bool:
-    return any(each.type == "Ready" and each.status == "True" for each in cidr.status.conditions)
 
 
 def _patch_ready(observed: Observed, *, is_ready: bool) -> Patch:

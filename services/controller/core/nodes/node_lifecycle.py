@@ -12,6 +12,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import Node, NodeCondition, Pod, Taint
 from pybernetes.machinery import well_known
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -90,11 +91,6 @@ def is_heartbeat_expired(observed: Observed) -> bool:
 def needs_pods(node: Node) -> bool:
     """Whether reconciling this node requires its pods."""
     return not is_ready(node)
-
-
-def is_ready(node: Node) -> bool:
-    """Whether the node's Ready condition is True."""
-    return _status(node, "Ready") == "True"
 
 
 def _evicts_at(observed: Observed) -> datetime | None:

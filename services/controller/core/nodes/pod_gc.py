@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Node, Pod, PodStatus
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -66,11 +67,7 @@ def reconcile(observed: Observation) -> Iterator[Action]:
 
 def is_out_of_service(node: Node) -> bool:
     """Whether a node is not ready and has the out-of-service taint."""
-    is_ready = any(
-        condition.type == "Ready" and condition.status == "True"
-        for condition in node.status.conditions
-    )
-    return not is_ready and any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints)
+    return not is_ready(node) and any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints)
 
 
 def _delete_orphan(observed: Observed, since: datetime) -> Iterator[Action]:

@@ -10,13 +10,13 @@ from datetime import UTC, datetime
 
 from pybernetes.api.core_v1 import Node, Pod, Taint
 from pybernetes.machinery import timestamps, well_known
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.taints import covers
 
 from .. import pods
 from ..actions import Action, Batch, Delete, Patch, RecheckAt, RecordEvent
 from .disruption import is_disruption_target, set_disruption_target
-from .node_lifecycle import is_ready
 
 TaintKey = tuple[str, str]
 """Key and value of a taint."""

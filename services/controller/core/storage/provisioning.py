@@ -15,11 +15,11 @@ from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.contracts import local_volumes
 from pybernetes.machinery import well_known
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
 
 from ..actions import Action, Create, Patch, RecordEvent, WriteEvents
-from ..nodes.node_lifecycle import is_ready
 from . import sources
 from .binding import reference
 

@@ -6,6 +6,7 @@ from datetime import datetime
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery import errors
+from pybernetes.machinery.conditions import is_ready
 
 from ...caches import NODE_LEASES
 from ...config import Config
@@ -73,7 +74,7 @@ class _Monitor:
             any_ready_since=self._any_ready_since,
             recovery_s=self._grace_s,
         )
-        is_suspect = node_lifecycle.is_ready(node) and node_lifecycle.is_heartbeat_expired(observed)
+        is_suspect = is_ready(node) and node_lifecycle.is_heartbeat_expired(observed)
         if is_suspect and await self._may_be_alive(name, lease):
             self._heartbeats[name] = now
             return replace(observed, heartbeat_at=now)
@@ -103,13 +104,13 @@ class _Monitor:
         node = new or old
         assert node is not None
         name, had_ready = node.metadata.name, bool(self._ready)
-        if name in self._not_ready and new is not None and node_lifecycle.is_ready(new):
+        if name in self._not_ready and new is not None and is_ready(new):
             # a node writes its status before its Lease
             self._heartbeats[name] = self._context.clock.now()
         self._ready.discard(name)
         self._not_ready.discard(name)
         if new is not None:
-            (self._ready if node_lifecycle.is_ready(new) else self._not_ready).add(name)
+            (self._ready if is_ready(new) else self._not_ready).add(name)
         if had_ready != bool(self._ready):
             self._any_ready_since = self._context.clock.now() if self._ready else None
             for each in self._not_ready:

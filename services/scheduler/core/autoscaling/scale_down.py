@@ -30,6 +30,7 @@ from pybernetes.contracts.node_autoscaling import (
 )
 from pybernetes.contracts.node_groups import NodeGroup
 from pybernetes.machinery import durations, well_known
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.taints import tolerates
 
@@ -177,8 +178,7 @@ def _blocker(
 
 
 def _allows_eviction(pdb: PodDisruptionBudget, pod: Pod) -> bool:
-    is_ready = any((each.type, each.status) == ("Ready", "True") for each in pod.status.conditions)
-    is_exempt = not is_ready and pdb.spec.unhealthy_pod_eviction_policy == "AlwaysAllow"
+    is_exempt = not is_ready(pod) and pdb.spec.unhealthy_pod_eviction_policy == "AlwaysAllow"
     return is_exempt or pdb.status.disruptions_allowed > 0
 
 
