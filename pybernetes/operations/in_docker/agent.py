@@ -71,7 +71,8 @@ def _report(data: Path) -> bytes:
 async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     # Closing the connection is the only error report to the client.
     with closing(writer), suppress(OSError, ValueError):
-        token, port = (await asyncio.wait_for(reader.readline(), GREETING_TIMEOUT_S)).split()
+        async with asyncio.timeout(GREETING_TIMEOUT_S):
+            token, port = (await reader.readline()).split()
         if not hmac.compare_digest(token, os.environ[tunnel.TOKEN_VARIABLE].encode()):
             return
         if int(port) != tunnel.REPORTS:

@@ -63,7 +63,8 @@ class Forwarder:
                 with ExitStack() as on_failure:
                     reader, writer = await self._connect(tunnel.REPORTS)
                     on_failure.callback(writer.close)
-                    first = await asyncio.wait_for(reader.readline(), FIRST_REPORT_TIMEOUT_S)
+                    async with asyncio.timeout(FIRST_REPORT_TIMEOUT_S):
+                        first = await reader.readline()
                     if not first:  # an engine's proxy accepts before it can reach the container
                         raise ConnectionError("the container has closed the connection")
                     on_failure.pop_all()

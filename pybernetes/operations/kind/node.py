@@ -113,7 +113,8 @@ class KindNode:
             delay_s: float | None = None
             while True:
                 with suppress(TimeoutError):
-                    await asyncio.wait_for(self._changed.wait(), delay_s)
+                    async with asyncio.timeout(delay_s):
+                        await self._changed.wait()
                 self._changed.clear()
                 is_current = await self._sync(pods, reporter)
                 delay_s = (

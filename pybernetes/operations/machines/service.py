@@ -99,7 +99,8 @@ class Service(MachinesServicer):
                 except ApiError as error:
                     log.warning("cannot record who was fenced", error=error.message)
             with suppress(TimeoutError):
-                await asyncio.wait_for(changed.wait(), fencing.INTERVAL_S)
+                async with asyncio.timeout(fencing.INTERVAL_S):
+                    await changed.wait()
 
     async def record_new_nodes(self) -> None:
         """Record when joined machines register their Nodes, forever; see `core.replaced_by`."""
@@ -231,7 +232,8 @@ class Service(MachinesServicer):
         changed, reply = self._changed, self._sync_reply(id, machines, request)
         if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
             with suppress(TimeoutError):
-                await asyncio.wait_for(changed.wait(), min(request.wait_seconds, WAIT_MAX_S))
+                async with asyncio.timeout(min(request.wait_seconds, WAIT_MAX_S)):
+                    await changed.wait()
             if id in self._machines:
                 reply = self._sync_reply(id, self._machines, request)
         return reply

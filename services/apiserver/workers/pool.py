@@ -163,7 +163,8 @@ class FirstWorker(CoordinatedWorker):
                 raise crashes.Fatal(f"worker {number} could not start; its error is in the log")
             log.info("worker exited", worker=number, code=code, delay_s=round(health.delay_s, 1))
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._stopping.wait(), health.delay_s)
+                async with asyncio.timeout(health.delay_s):
+                    await self._stopping.wait()
             if not await asyncio.to_thread(may_start_workers):
                 has_started.set()  # the API server serves without it
                 return

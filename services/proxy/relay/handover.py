@@ -88,7 +88,8 @@ class Predecessor:
     async def release(self, settled: Callable[[], Awaitable[object]]) -> None:
         """Release the old proxy once all its sockets are claimed, or else after `settled`."""
         try:
-            await asyncio.wait_for(self._bound.is_all_claimed.wait(), UNCLAIMED_S)
+            async with asyncio.timeout(UNCLAIMED_S):
+                await self._bound.is_all_claimed.wait()
         except TimeoutError:
             await settled()
         log.info("took over", unclaimed=len(self._bound.inherited))
