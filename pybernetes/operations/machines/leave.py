@@ -27,7 +27,8 @@ async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
     servers = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
     others = [each for each in servers if spec.worker or each != local.own_server(spec)]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
-    async with calls.connect(",".join(others or servers), spec.pki / calls.CA) as client:
+    target = ",".join(others) or calls.all_servers(spec)  # which may yet learn of a new machine
+    async with calls.connect(target, spec.pki / calls.CA) as client:
         try:
             await client.call(client.stub.Leave, request, RETRY_S)
         # the cluster has no record of this machine, so there is nothing to remove

@@ -255,9 +255,14 @@ class Service(MachinesServicer):
     async def Leave(self, request: pb.LeaveRequest, context: Context) -> pb.LeaveReply:
         """Remove the calling machine."""
         id, machines = await self._authenticate(request.secret)
+        name = machines[id].name
+        if name == self._spec.machine and any(
+            each.name != name for each in core.servers(await roster.read(self._client))
+        ):  # without its store member, this server could not finish
+            raise Unavailable(f"{name} must leave through another control-plane machine")
         step = removal.complete if request.has_stopped else removal.begin
         await step(self._client, self._store, id)
-        log.info("machine leaves", name=machines[id].name, has_stopped=request.has_stopped)
+        log.info("machine leaves", name=name, has_stopped=request.has_stopped)
         return pb.LeaveReply()
 
     async def List(self, request: pb.ListMachinesRequest, context: Context) -> pb.ListMachinesReply:
