@@ -58,6 +58,7 @@ CATCH_ALL_ALLOWED = {
 }
 
 
+@cache
 def tracked_files() -> list[str]:
     result = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
@@ -186,9 +187,10 @@ def test_core_modules_do_not_iterate_over_set_literals() -> None:
     """Set order differs between runs, so it must not affect the output of a core module."""
     offenders = []
     for path in source_files():
-        if "/core/" not in path or path.startswith("tests/"):
+        text = (ROOT / path).read_text() if "/core/" in path else ""
+        if path.startswith("tests/") or not re.search(r"\bin[\s(]+\{", text):
             continue
-        for node in ast.walk(ast.parse((ROOT / path).read_text())):
+        for node in ast.walk(ast.parse(text)):
             if isinstance(node, ast.For | ast.comprehension) and isinstance(
                 node.iter, ast.Set | ast.SetComp
             ):

@@ -193,8 +193,8 @@ def test_client_identity_is_parsed_without_importing_cryptography() -> None:
 import sys
 from pybernetes.component.rpc.server import _identity_of_certificate
 from pybernetes.services.apiserver.auth.authn import certificate_identity
-from pybernetes.transport.http2 import Peer
-from pybernetes.transport.identity import auth_context
+from pybernetes.transport.peer import Peer
+from pybernetes.transport.peer import auth_context
 der = bytes.fromhex({der(jane).hex()!r})
 context = auth_context(Peer("1.2.3.4:5", der))
 print(context["x509_common_name"], _identity_of_certificate(context["x509_pem_cert"][0]))

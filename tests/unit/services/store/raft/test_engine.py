@@ -109,16 +109,17 @@ def test_committed_entries_survive_faults(seed: int, members: int) -> None:
 
 
 @pytest.mark.parametrize("members", [1, 3, 5])
-def test_committed_entries_survive_membership_changes(members: int) -> None:
+@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 12), marks=pytest.mark.long)])
+def test_committed_entries_survive_membership_changes(members: int, seeds: range) -> None:
     changes = 0
-    for seed in range(12):
+    for seed in seeds:
         world = World(seed, members)
         for _ in range(STEPS):
             step(world, FAULTS | CHANGES)
         world.recover()
         world.assert_same_logs()
         changes += len(world.in_effect) - 1
-    assert changes > 10
+    assert changes >= len(seeds)
 
 
 def test_same_seed_gives_the_same_history() -> None:
