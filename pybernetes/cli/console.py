@@ -72,10 +72,9 @@ def _console(arguments: argparse.Namespace) -> int:
 def _admin(spec: ClusterSpec) -> "Access":
     """Use the files in pki/, not the kubeconfig's copies: clients reload them after a renewal."""
     from pybernetes.client.kubeconfig import Access, KubeconfigError, load
-
-    from .why.scheduling import admin_files
+    from pybernetes.component.trust import TlsFiles
 
     namespace = "default"
     with TemporaryDirectory() as scratch, suppress(KubeconfigError):  # the user may have edited it
         namespace = load(Path(scratch), spec.kubeconfig, spec.context).namespace
-    return Access(f"{spec.api_address}:{spec.api_port}", admin_files(spec), namespace)
+    return Access(f"{spec.api_address}:{spec.api_port}", TlsFiles.of_admin(spec.pki), namespace)

@@ -35,6 +35,11 @@ class TlsFiles:
     cert: Path
     key: Path
 
+    @classmethod
+    def of_admin(cls, pki: Path) -> "TlsFiles":
+        """Return the administrator's files in a cluster's PKI directory."""
+        return cls(pki / "ca.crt", pki / "admin.crt", pki / "admin.key")
+
 
 def client_context(*, ca_file: str | Path | None = None) -> ssl.SSLContext:
     """Return a context that trusts the CAs in a file, or else the host's. Raises OSError."""

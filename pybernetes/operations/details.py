@@ -42,7 +42,7 @@ async def _query(
 ) -> Json:
     if name not in spec.ports:
         return {"error": f"This cluster has no {name}."}
-    files = TlsFiles(*(spec.pki / each for each in ("ca.crt", "admin.crt", "admin.key")))
+    files = TlsFiles.of_admin(spec.pki)
     try:
         async with dial(f"{LOOPBACK}:{spec.ports[name]}", files) as channel:
             return await read(channel)

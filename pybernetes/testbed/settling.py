@@ -14,7 +14,7 @@ SYNCHRONOUS_COMPONENTS = ("store-", "apiserver")
 
 async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
     """Return the components of a local cluster, connected until `held` closes."""
-    administrator = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
+    administrator = TlsFiles.of_admin(spec.pki)
     addresses = {
         process.name: process.health
         for process in processes(replace(spec, added_nodes=()))  # those may be gone by now

@@ -16,6 +16,7 @@ from pybernetes.client.resources import UnknownResource
 from pybernetes.cluster import data_dirs, hints
 from pybernetes.cluster.current import is_same_cluster, local_cluster
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.component.trust import TlsFiles
 from pybernetes.diagnosis import evidence, lookup, report
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, reworded, to_json
 from pybernetes.diagnosis.core.inquiry import abbreviate
@@ -116,7 +117,7 @@ async def _connect(
     if arguments.kubeconfig is None and not arguments.context:
         spec = control_plane(arguments)
         admin = Access(
-            f"{spec.api_address}:{spec.api_port}", scheduling.admin_files(spec), "default"
+            f"{spec.api_address}:{spec.api_port}", TlsFiles.of_admin(spec.pki), "default"
         )
         return await resources.enter_async_context(connection_to(admin)), spec
     is_named = arguments.name is not None or arguments.data_dir is not None

@@ -23,7 +23,9 @@ def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str
     """Explain a pod's placement, or only the result for `node`. Raises ClusterError."""
 
     async def as_admin() -> pb.ExplainReply:
-        async with dial(f"{LOOPBACK}:{spec.ports['scheduler']}", admin_files(spec)) as channel:
+        async with dial(
+            f"{LOOPBACK}:{spec.ports['scheduler']}", TlsFiles.of_admin(spec.pki)
+        ) as channel:
             try:
                 return await request_explanation(channel, namespace, name)
             except grpc.aio.AioRpcError as error:
@@ -31,11 +33,6 @@ def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str
 
     reply, pod = asyncio.run(as_admin()), f"{namespace}/{name}"
     return "\n".join(format_node(node, pod, reply) if node else lines(pod, reply))
-
-
-def admin_files(spec: ClusterSpec) -> TlsFiles:
-    """Return the administrator's certificate."""
-    return TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
 
 
 async def request_explanation(

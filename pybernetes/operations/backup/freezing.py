@@ -25,7 +25,7 @@ async def frozen(spec: ClusterSpec) -> AsyncIterator[int]:
 
 @asynccontextmanager
 async def _node(spec: ClusterSpec, number: int) -> AsyncIterator[int]:
-    administrator = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
+    administrator = TlsFiles.of_admin(spec.pki)
     async with dial(plan.node_process(spec, number).health, administrator) as channel:
         call: Any = pb_grpc.NodeAgentStub(channel).Freeze()
         try:

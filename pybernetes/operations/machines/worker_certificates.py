@@ -14,7 +14,8 @@ from .client import CA
 def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return replacements for those of a worker's `files` that need one. Raises BadRequest.
 
-    `worker` is this machine's spec with the worker's name and subnet.
+    `worker` is this machine's spec with the worker's name and subnet. An empty replacement asks
+    the worker for a new key.
     """
     # read first: the files read afterwards may be newer, but never older
     state = rotation_state.load(worker)
@@ -45,5 +46,5 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
 def _serial(rotation: bytes) -> int:
     try:
         return rotation_state.decode(rotation).serial
-    except ValueError:  # the certificate is missing or corrupt
+    except ValueError:  # the rotation state is missing or corrupt
         return 0

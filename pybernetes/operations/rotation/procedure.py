@@ -38,7 +38,7 @@ async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator["Procedu
     """Yield a procedure whose client follows the administrator's files through the rotation."""
     await asyncio.to_thread(keys.install, spec)
     access = plan.grpc_access(spec)
-    tls = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
+    tls = TlsFiles.of_admin(spec.pki)
     async with dial(access["address"], tls) as channel:
         yield Procedure(spec, ObjectsClient(channel, field_manager="pybernetes-rotate"), timeout_s)
 

@@ -51,11 +51,11 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     )
 
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        for candidates in (old, new):
-            if candidates is not None:
-                name = candidates.metadata.labels.get(well_known.SERVICE_NAME, "")
-                if caches.services.get(candidates.metadata.namespace, name) is not None:
-                    controller.queue.add((candidates.metadata.namespace, name))
+        for each in (old, new):
+            if each is not None:
+                name = each.metadata.labels.get(well_known.SERVICE_NAME, "")
+                if caches.services.get(each.metadata.namespace, name) is not None:
+                    controller.queue.add((each.metadata.namespace, name))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         if hints.capacity(old) != hints.capacity(new):
