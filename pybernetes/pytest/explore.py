@@ -20,6 +20,7 @@ from pybernetes.testbed.explore import scenario as defaults
 from pybernetes.testbed.explore.scenario import ExploreError, Invariant, Options, Scenario, Target
 from pybernetes.testbed.operator import Command
 
+from .access import Access
 from .namespace import Namespace
 
 Function = Callable[[Any], object]
@@ -146,6 +147,7 @@ async def _steps(
         cluster = type(parent)(
             spec.kubeconfig, Path(directory), parent._background, spec=spec, life=life
         )
+        cluster._access = Access(target.connection)  # whose deadline outlasts a webhook's
         cluster.settled = settled  # which also waits for this run's operator
         steps = all_steps(cluster)
         thread = ThreadPoolExecutor(1, "scenario")

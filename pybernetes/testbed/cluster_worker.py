@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import os
+import signal
 import socket
 import sys
 from contextlib import suppress
@@ -21,7 +22,7 @@ from pybernetes.logs import NullOutput, write_to
 from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.host.folders import remove
 
-from .clusters import WORKER, Channel
+from .clusters import FORK, KILL, WORKER, Channel, cause_of
 from .host import Host
 
 IMPORTED_LATE = ("cluster.pki.issuer", "formats.yaml_events", "services.nodeagent.pods.simulator")
@@ -53,8 +54,8 @@ async def _serve(descriptor: int, directory: Path) -> int:
         with suppress(EOFError):
             await _host_clusters(pool, host)
         await host.close()
-    except ClusterError as error:
-        pool.send(ClusterError(str(error).partition("; its log: ")[0]))  # that file is removed
+    except Exception as error:
+        pool.send(ClusterError(cause_of(error).partition("; its log: ")[0]))  # that file is removed
         return 1
     return 0
 
@@ -76,10 +77,16 @@ def main() -> None:
         if WORKER in sys.argv:
             sys.exit(_work(os.dup(sys.stdin.fileno()), directory))
         with socket.socket(fileno=sys.stdin.fileno()) as pool:
-            while descriptors := socket.recv_fds(pool, 1, 1)[1]:
-                work = partial(_work, descriptors[0], directory / str(len(workers)))
-                workers.append(forks.fork(work))
-                os.close(descriptors[0])
+            while (message := socket.recv_fds(pool, 1, 1))[0] == FORK:
+                (descriptor,) = message[1]
+                work = partial(_work, descriptor, directory / str(len(workers)))
+                try:
+                    workers.append(forks.fork(work))
+                except OSError as error:  # the pool sees that the socket closes
+                    sys.stderr.write(f"pybernetes: cannot fork: {error.strerror}\n")
+                os.close(descriptor)
+        for pid in workers if message[0] == KILL else ():
+            os.kill(pid, signal.SIGKILL)
     finally:
         for pid in workers:
             forks.wait(pid)

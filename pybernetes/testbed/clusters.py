@@ -11,7 +11,8 @@
 The pool has a fork server, which imports the services once and forks a worker for each socket that
 it is sent. A worker hosts one in-process cluster after another, and exchanges pickles with the
 pool. When the sockets close, as they do when the parent is killed, the workers stop their clusters
-and the server removes their files. On macOS, where forks are not safe, each worker starts afresh.
+and the server removes their files. Clusters with fake pods leave nothing else, so their workers are
+killed instead. On macOS, where forks are not safe, each worker starts afresh.
 
 Fake pods skip the delays of their probes here, so they are Ready once the cluster has settled.
 Their hostPath volumes are not created on the host, which would need root and outlast the cluster.
@@ -27,10 +28,13 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
+import grpc
+
 from pybernetes import own_process
-from pybernetes.client.settle import Components
+from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux import IS_LINUX
+from pybernetes.machinery.errors import Timeout, Unavailable
 
 from .settling import components_of
 
@@ -45,6 +49,21 @@ STOP_S = 60.0
 LENGTH_BYTES = 4
 WORKER = "worker"
 """The argument that makes the fork server's program one worker instead."""
+FORK, KILL = b"f", b"k"
+"""The messages to the fork server."""
+
+
+def cause_of(error: BaseException) -> str:
+    """Return what went wrong, for an error of any type."""
+    if isinstance(error, BaseExceptionGroup):
+        return cause_of(error.exceptions[0])
+    if isinstance(error, Timeout | Unavailable):
+        return f"the API server does not respond: {error}"
+    if isinstance(error, grpc.aio.AioRpcError):
+        return f"the store does not respond: {error.details()}"
+    if isinstance(error, ClusterError | NotSettledError):
+        return str(error)
+    return f"{type(error).__name__}: {error}".removesuffix(": ")
 
 
 class Channel:
@@ -104,6 +123,7 @@ class ClusterPool:
         self._directories: dict[Channel, Path] = {}
         """That of each worker's cluster."""
         self._components: dict[Path, tuple[Components, AsyncExitStack]] = {}
+        self._has_real_pods = False
 
     async def __aenter__(self) -> Self:
         self._control = await self._spawn() if IS_LINUX else None
@@ -123,14 +143,18 @@ class ClusterPool:
 
     async def __aexit__(self, *_: object) -> None:
         if self._control is not None:
-            self._control.close()
+            with self._control, suppress(ConnectionError):  # the server is gone
+                if not self._has_real_pods:
+                    self._control.send(KILL)
         for worker in self._workers:
             worker.close()
         for _components, held in self._components.values():
             await held.aclose()
+        deadline = asyncio.get_running_loop().time() + STOP_S
         for process in self._processes:
             try:
-                await asyncio.wait_for(process.wait(), STOP_S)
+                async with asyncio.timeout_at(deadline):
+                    await process.wait()
             except TimeoutError:
                 os.killpg(process.pid, signal.SIGKILL)
                 await process.wait()
@@ -143,6 +167,8 @@ class ClusterPool:
         be rewound for the next one. Raises ClusterError if it cannot start, and at the end of the
         block if it has crashed.
         """
+        settings = origin if isinstance(origin, ClusterSpec) else origin.spec
+        self._has_real_pods |= settings.runtime != "fake"
         worker = self._idle.pop() if self._idle else await self._new_worker()
         spec = await _request(worker, origin, START_S)
         try:
@@ -151,8 +177,11 @@ class ClusterPool:
                 await self._components.pop(old)[1].aclose()
             yield spec
         finally:
-            await _request(worker, None, STOP_S)
-            self._idle.append(worker)
+            if (task := asyncio.current_task()) and task.cancelling():
+                worker.close()  # it may be too slow to respond
+            else:
+                await _request(worker, None, STOP_S)
+                self._idle.append(worker)
 
     async def components(self, spec: ClusterSpec) -> Components:
         """Return those of a cluster in use. They stay connected when it is rewound."""
@@ -167,6 +196,6 @@ class ClusterPool:
         else:
             ours, theirs = socket.socketpair()
             with theirs, suppress(ConnectionError):  # the first request reports it
-                socket.send_fds(self._control, [b"\0"], [theirs.fileno()])
+                socket.send_fds(self._control, [FORK], [theirs.fileno()])
         self._workers.append(worker := Channel(*await asyncio.open_connection(sock=ours)))
         return worker

@@ -13,10 +13,12 @@ from pybernetes.cluster import in_process
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
+from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.host.folders import remove
 
 from . import snapshot
+from .clusters import cause_of
 from .rewinding import Rewinder
 from .settling import components_of
 from .snapshot import Snapshot
@@ -43,8 +45,8 @@ class Running:
         components = await components_of(self.spec, self.connections)
         try:
             await components.settle(ignore_blocked=True)
-        except NotSettledError as error:
-            raise ClusterError(str(error)) from None
+        except (NotSettledError, ApiError) as error:
+            raise ClusterError(f"a new cluster is not ready: {cause_of(error)}") from None
         if self.spec.runtime == "fake" and not self.spec.has_autoscaler:
             self.rewinder = await Rewinder.of(self.spec, components, self.connections)
 

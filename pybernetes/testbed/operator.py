@@ -116,8 +116,8 @@ class Operator:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.kill()
+    async def __aexit__(self, error_type: object, *_: object) -> None:
+        await self.kill(writes_s=0 if error_type is asyncio.CancelledError else STOP_S)
 
     @property
     def is_running(self) -> bool:
@@ -207,14 +207,18 @@ class Operator:
         if self._process is not None:
             self._process.kill()
 
-    async def kill(self) -> None:
-        """Kill it and its descendants with SIGKILL, if it is running, and wait for their end."""
+    async def kill(self, writes_s: float = STOP_S) -> None:
+        """Kill it and its descendants with SIGKILL, if it is running, and wait for their end.
+
+        Its writes in flight may still be stored, and get `writes_s` for that.
+        """
         self._kill()
         if self._process is not None:
             self.proxy.disconnect()
             await self._process.ended()
-            with suppress(TimeoutError):  # a write in flight may still be stored
-                await asyncio.wait_for(self.proxy.idle(SAMPLE_S), STOP_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(writes_s):
+                    await self.proxy.idle(SAMPLE_S)
 
     async def stop(self, grace_s: float = STOP_S) -> None:
         """Send SIGTERM, and kill it if it has not exited after `grace_s`."""

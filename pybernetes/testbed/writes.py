@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from typing import TypeVar
 
 from pybernetes.client.resources import UnknownResource
+from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.errors import ApiError, Timeout
 
 from .explore.scenario import WEBHOOK_IS_DOWN, ExploreError, Target
@@ -33,8 +34,8 @@ def blaming(file: object, kind: str, api_version: str) -> Iterator[None]:
             f"{file}: no kind {kind} in {api_version}; install CRDs with --deploy, or put them in"
             " the scenario's subdirectory setup"
         ) from None
-    except Timeout:
-        raise  # the machine is slow, so the run is repeated
+    except Timeout as error:  # the machine is slow, so the run is repeated
+        raise ClusterError(f"{file}: the API server did not respond in time: {error}") from None
     except ApiError as error:
         raise ExploreError(f"{file}: {error.message}") from None
     except ValueError as error:

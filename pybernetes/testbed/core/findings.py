@@ -1,6 +1,7 @@
 """Findings: which failed plans have the same cause, their timeline, and the test that shows it."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import groupby
 
 from .plans import Attempt, Plan, is_compared_write
@@ -30,45 +31,49 @@ def judged_again(
     others = [each for each in attempt.differences if each.type not in _OF_OBJECTS]
     objects = []
     if len(others) < len(attempt.differences):
-        objects = reference.differences(attempt.trace[-1], attempt.step, attempt.previous)
+        is_hidden = attempt.plan.has_hidden_steps(step := attempt.step)
+        objects = reference.differences(attempt.trace[-1], step, attempt.previous, is_hidden)
     return objects if only_objects else objects + others
 
 
 def is_same_cause(one: Attempt, other: Attempt) -> bool:
     """Return whether two attempts probably show the same bug.
 
-    They do if the same is wrong after the same step, or if similar faults do similar damage.
+    All their differences must agree, and either their step or their kind of fault.
     """
-    first, second = one.symptoms, other.symptoms
     a, b = one.plan, other.plan
-    if not (first <= second or second <= first) or a.is_terminating != b.is_terminating:
+    if _damage(one) != _damage(other) or a.is_terminating != b.is_terminating:
         return False
     if a.kind == b.kind and (
         _target(a) == _target(b) or (a.first, one.step) == (b.first, other.step)
     ):
         return True
     is_single_step = a.first == a.last and b.first == b.last  # missing several is a bug of its own
-    return is_single_step and first == second and one.step == other.step
+    return is_single_step and one.step == other.step
+
+
+def _damage(attempt: Attempt) -> set[Difference]:
+    """Return the differences without the later lines of their messages, which are a run's log."""
+    return {replace(each, message=each.title) for each in attempt.differences}
 
 
 def _target(plan: Plan) -> tuple[str, str] | None:
     return (plan.fault.verb, plan.fault.resource) if plan.fault else None
 
 
-def of_attempt(
-    attempt: Attempt, differences: Sequence[Difference], plans: Sequence[Plan], start: Start
-) -> Finding:
-    """Return the finding of a confirmed attempt, and of the plans with the same cause."""
+def of_group(attempts: Sequence[Attempt], start: Start) -> Finding:
+    """Return the finding of a confirmed attempt, which those with the same cause follow."""
+    attempt, differences = attempts[0], attempts[0].differences
     waited = f", still after {attempt.waited_s:.0f} s" if attempt.waited_s else ""
     timeline = (*_timeline(attempt), f"result{waited}:", *_indented(differences))
-    names = dict.fromkeys(map(str, (attempt.plan, *plans)))
+    names = tuple(str(each.plan) for each in attempts)
     code = tuple(reproduction(attempt, differences[0], start))
-    return Finding(title(attempt.plan, differences[0]), timeline, code, tuple(names))
+    return Finding(title(attempt.plan, differences[0]), timeline, code, names)
 
 
 def title(cause: Plan | str, difference: Difference) -> str:
     """Return the first line of a finding."""
-    return f"{cause}: {difference}".partition("\n")[0]
+    return f"{cause}: {difference.title}"
 
 
 def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:

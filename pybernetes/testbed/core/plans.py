@@ -86,6 +86,10 @@ class Plan:
     is_terminating: bool = False
     """Whether a stale view is from the middle of a deletion in step `first`."""
 
+    def has_hidden_steps(self, step: int) -> bool:
+        """Return whether, by the end of a step, the operator has missed the result of another."""
+        return self.kind == "downtime" and self.first < self.last <= step
+
     def __str__(self) -> str:
         steps = f"step {self.first}" if self.first else "startup"
         if self.last > self.first:
@@ -132,6 +136,12 @@ class Attempt:
     def step(self) -> int:
         """The step at which it ended."""
         return len(self.activities) - 1
+
+    @property
+    def needs_operator(self) -> bool:
+        """Whether the scenario cannot go on while the plan holds the operator back."""
+        is_held = self.plan.kind in ("downtime", "late-watch") and self.step >= self.plan.first
+        return is_held and not self.has_fired
 
     @property
     def symptoms(self) -> set[object]:

@@ -15,6 +15,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .states import (
+    CURRENT,
     MASK,
     MASKED,
     Fields,
@@ -23,12 +24,13 @@ from .states import (
     Path,
     State,
     format_path,
+    is_observed_generation,
     masked_name,
     words_of,
 )
 
 VALUE_LENGTH_MAX = 70
-_ENUMERATED = re.compile(r'true|false|\d|"([A-Z][a-z]{2,})+"')
+_ENUMERATED = re.compile(r'true|false|current|outdated|\d|"([A-Z][a-z]{2,})+"')
 """Values such as a phase or a small count, which are never random."""
 _NO_OBJECT = Key("", "", "", "")
 
@@ -57,6 +59,11 @@ class Difference:
         if self.type == "field":
             return (self.key.resource, self.path, bool(self.expected), bool(self.found))
         return (self.type, self.key.resource, self.path)
+
+    @property
+    def title(self) -> str:
+        """The first line of its text."""
+        return str(self).partition("\n")[0]
 
     def __str__(self) -> str:
         if self.type == "field":
@@ -180,7 +187,9 @@ class Reference:
                     if len(set(values)) > 1:
                         yield Race(step, key, path, values)
 
-    def differences(self, state: State, step: int, previous: int) -> list[Difference]:
+    def differences(
+        self, state: State, step: int, previous: int, has_hidden_steps: bool = False
+    ) -> list[Difference]:
         """Return how a state after `step` differs; the run was last compared after `previous`."""
         untouched = {key for key in state.changed if key in self._start} - self._touched
         unchanged = self._view(State({}), untouched)
@@ -206,7 +215,7 @@ class Reference:
                 counts = (str(groups[0].count),), (str(group.count),)
                 is_missing = group.count < groups[0].count
                 found.append(Difference("missing" if is_missing else "extra", key, (), *counts))
-        return sorted(found, key=prominence)
+        return sorted(_without_history(found) if has_hidden_steps else found, key=prominence)
 
     def _field_differences(
         self, key: Key, group: _Group, references: list[_Group]
@@ -217,6 +226,8 @@ class Reference:
                 continue
             if not expected and path[0] == "status" and set(values) == {MASKED}:
                 continue  # such as the time of the last error
+            if is_observed_generation(path) and values.count(CURRENT) >= expected.count(CURRENT):
+                continue  # no client would wait longer
             lacking, surplus = Counter(expected), Counter(values) - Counter(expected)
             if (key, path) in self._random or (len(references) == 1 and (key, ()) in self.races):
                 for each in references[1:] or [_Group()]:  # keep what all have in common
@@ -228,6 +239,24 @@ class Reference:
             else:
                 lacking -= Counter(values)
             yield Difference("field", key, path, tuple(lacking), tuple(surplus), reference=expected)
+
+
+def _without_history(found: Sequence[Difference]) -> list[Difference]:
+    """Drop the conditions that are False in one run and absent in the other.
+
+    Such a condition can record that it was once True, which an operator that was down cannot know.
+    """
+    conditions = [
+        (each.key, each.path[:-1])
+        for each in found
+        if each.path[-3::2] == ("conditions", "status")
+        and {*each.expected, *each.found} == {'"False"'}
+    ]
+    return [
+        each
+        for each in found
+        if not any((each.key, each.path[: len(path)]) == (key, path) for key, path in conditions)
+    ]
 
 
 def _is_random(race: Race, together: int) -> bool:

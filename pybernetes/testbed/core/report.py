@@ -7,7 +7,7 @@ from textwrap import indent
 from pybernetes.primitives.dataclass import dataclass
 
 LISTED_MAX = 8
-"""The number of plans that one list of the text names."""
+"""The number of plans that one list of the text names, besides those with a difference or error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +42,8 @@ class Result:
     outcome: Outcome
     detail: str = ""
     duration_s: float = 0.0
+    is_suspect: bool = False
+    """Whether it differed, and the time limit or a failure of the test bed prevented a verdict."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +65,7 @@ class Finding:
         """The finding as a user reads it."""
         lines = [self.title, *(indent(line, "    ") for line in self.timeline)]
         if self.plans[1:]:
-            lines += ["  The same happens with:", *_listed(self.plans[1:])]
+            lines += ["  The same happens with:", *(f"    {each}" for each in self.plans[1:])]
         if self.replay:
             lines += ["  To replay it:", f"    {self.replay}"]
         if self.code:
@@ -99,16 +101,19 @@ class Report:
     @property
     def is_complete(self) -> bool:
         """Whether every plan was run to its end within the time limit."""
-        return all(each.outcome not in (Outcome.NOT_RUN, Outcome.ERROR) for each in self.results)
+        unfinished = (Outcome.NOT_RUN, Outcome.ERROR)
+        return not any(each.is_suspect or each.outcome in unfinished for each in self.results)
 
     @property
     def summary(self) -> str:
-        """One line with the number of findings and of each outcome."""
+        """One line with the number of findings, of suspects, and of each outcome."""
         counts = Counter(each.outcome for each in self.results)
         outcomes = ", ".join(f"{counts[each]} {each.value}" for each in Outcome if counts[each])
         found = {0: "No findings", 1: "1 finding"}.get(
             len(self.findings), f"{len(self.findings)} findings"
         )
+        if suspects := sum(each.is_suspect for each in self.results):
+            found += f" and {suspects} suspect{'s' * (suspects > 1)}"
         start = found if self.is_complete else f"Incomplete: {found.lower()}"
         return f"{start} in {self.duration_s:.0f} s. Plans: {outcomes or 'none'}."
 
@@ -116,23 +121,26 @@ class Report:
     def text(self) -> str:
         """The report as a user reads it."""
         blocks = [f"{number}. {each.text}" for number, each in enumerate(self.findings, 1)]
-        for outcome, heading in (
-            (Outcome.UNCONFIRMED, "Unconfirmed: these differed, but not again when repeated:"),
-            (Outcome.NOT_FIRED, "Not tested, because the fault never fired:"),
-            (Outcome.NOT_RUN, "Not tested within the time limit:"),
-            (Outcome.ERROR, "Not judged, because the test bed failed:"),
-        ):
-            plans = tuple(
-                f"{each.plan}: {each.detail}" if each.detail else each.plan
-                for each in self.results
-                if each.outcome is outcome
-            )
-            if plans:
-                blocks.append("\n".join((heading, *_listed(plans))))
+        for kind, heading in _HEADINGS.items():
+            if results := [e for e in self.results if (e.outcome, e.is_suspect) == kind]:
+                blocks.append("\n    ".join((heading, *_listed(results))))
         blocks += filter(None, ["\n".join(self.remarks)])
         return "\n\n".join((*blocks, *self.notes, self.summary))
 
 
-def _listed(plans: tuple[str, ...]) -> list[str]:
-    more = [f"and {len(plans) - LISTED_MAX} more"] if len(plans) > LISTED_MAX else []
-    return [f"    {each}" for each in (*plans[:LISTED_MAX], *more)]
+_HEADINGS = {
+    (Outcome.UNCONFIRMED, True): "Suspects, which differed but were not repeated in time:",
+    (Outcome.ERROR, True): "Suspects, which differed before the test bed failed:",
+    (Outcome.UNCONFIRMED, False): "Unconfirmed: these differed, but not again when repeated:",
+    (Outcome.NOT_FIRED, False): "Not tested, because the fault never fired:",
+    (Outcome.NOT_RUN, False): "Not tested within the time limit:",
+    (Outcome.ERROR, False): "Not judged, because the test bed failed:",
+}
+"""By outcome, and whether the plans are suspects."""
+
+
+def _listed(results: list[Result]) -> list[str]:
+    names = [each.plan for each in results if not each.detail]
+    if len(names) > LISTED_MAX:
+        names[LISTED_MAX:] = [f"and {len(names) - LISTED_MAX} more"]
+    return [f"{each.plan}: {each.detail}" for each in results if each.detail] + names

@@ -9,7 +9,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .faults import Fault
 from .plans import Activity, Attempt
 from .reference import Difference
-from .states import MASK, Key, Path
+from .states import MASK, Key, Path, is_observed_generation
 
 SETTLE = "pyb.settle()"
 _FUNCTIONS = ("fnmatch.fnmatch", "json.loads", "threading.Timer", "time.sleep")
@@ -159,6 +159,8 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
 def _predicate(difference: Difference) -> str:
     """Return a condition on the object `o` that the reference meets, and the run does not."""
     values, is_list = _values(difference.path)
+    if is_observed_generation(difference.path):
+        return f'o["metadata"]["generation"] {"in" if is_list else "=="} {values}'
     for text in (*difference.expected, *difference.found):
         if MASK not in text:
             value, count = json.loads(text), difference.reference.count(text)

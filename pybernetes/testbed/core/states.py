@@ -26,6 +26,8 @@ MASK = "…"
 """Replaces the part of a value that differs by nature."""
 MASKED = f'"{MASK}"'
 """A value that is nothing but a time, a UID or an address."""
+CURRENT, OUTDATED = "current", "outdated"
+"""Replace an observedGeneration, since the number of generations differs between runs."""
 
 VOLATILE_RESOURCES = frozenset((*HEARTBEATS, "events", "ipaddresses", "controllerrevisions"))
 """Resources that record history or liveness, or an allocation."""
@@ -38,6 +40,8 @@ _DERIVED = {
 }
 """The kinds that a built-in controller derives from an owner, which is compared instead."""
 
+_GENERATIONS = "*:status.*bservedGeneration"
+"""Except for `is_observed_generation`, these may refer to other objects."""
 _BUILT_IN_IGNORES = (
     *(f"*:metadata.{each}" for each in ("resourceVersion", "managedFields", "generation", "uid")),
     *(f"*:metadata.{each}" for each in ("creationTimestamp", "name", "namespace", "generateName")),
@@ -45,7 +49,7 @@ _BUILT_IN_IGNORES = (
     "*:metadata.annotations.deprecated.daemonset.template.generation",
     "*:metadata.annotations.control-plane.alpha.kubernetes.io/leader",
     "*:metadata.annotations.*/last-*-configuration",  # copies of other fields, by kubectl and kopf
-    "*:status.*bservedGeneration",
+    _GENERATIONS,
     "*:status.*esourceVersion",
     *(
         f"{each}.apps:status"
@@ -119,6 +123,12 @@ def is_derived(obj: Json) -> bool:
         return True
     owners = _DERIVED.get(obj["kind"], ())
     return any(each["kind"] in owners for each in metadata.get("ownerReferences") or ())
+
+
+def is_observed_generation(path: Path) -> bool:
+    """Return whether a field is the observedGeneration of the status, or of a condition in it."""
+    names = [each for each in path if isinstance(each, str)]
+    return names[:-1] in (["status"], ["status", "conditions"]) and path[-1] == "observedGeneration"
 
 
 def words_of(text: str) -> list[str]:
@@ -216,6 +226,9 @@ class Ignores:
             self.unused -= matching
             if not matching:
                 kept[path] = tuple(sorted(each))
+            elif matching == {_GENERATIONS} and is_observed_generation(path):
+                is_current = set(each) == {str(metadata.get("generation"))}
+                kept[path] = (CURRENT if is_current else OUTDATED,)
         return kept
 
 

@@ -9,13 +9,12 @@ from ..core.plans import Attempt, Plan
 from ..core.reference import Difference
 from ..core.states import State
 from ..operator import first_of
+from .failures import Stage
 from .references import Baseline
-from .run import MATCH_QUIET_S, Run, Setting, Stuck, running
+from .run import MATCH_QUIET_S, REPEATS, Run, Setting, Stuck, running
 from .scenario import WEBHOOK_IS_DOWN
 from .tasks import Slots, in_background, slowdown
 
-REPEATS = ("repeats",)
-"""The path of the difference that the operator repeats a write without effect."""
 OUTDATED_CHANGES_MAX = 20
 """A watch catches up at the latest when an object has changed this often."""
 BLOCKED_S = 2.0
@@ -23,10 +22,16 @@ BLOCKED_S = 2.0
 
 
 async def attempt(
-    setting: Setting, baseline: Baseline, slots: Slots, plan: Plan, *, is_patient: bool
+    setting: Setting,
+    baseline: Baseline,
+    slots: Slots,
+    plan: Plan,
+    stage: Stage,
+    *,
+    is_patient: bool,
 ) -> Attempt:
     """Run a plan until the first step that differs. Raises ClusterError if that is in doubt."""
-    async with slots.working(), running(setting) as run:
+    async with slots.working(), running(setting, stage) as run:
         driver = _Driver(setting, baseline, run, plan, is_patient, slots)
         async with in_background(driver.cause_conflict()):
             result = await driver.drive()
@@ -259,8 +264,8 @@ class _Driver:
                 await self._run.outlast(pause_s)
 
     def _differences(self) -> list[Difference]:
-        state = self._run.observer.state()
-        return self._baseline.reference.differences(state, self._step, self._previous)
+        state, is_hidden = self._run.observer.state(), self._plan.has_hidden_steps(self._step)
+        return self._baseline.reference.differences(state, self._step, self._previous, is_hidden)
 
     async def _compare(self, quiet_s: float, pause_s: float = 0) -> list[Difference]:
         """End a step. Objects can also match during a pause in the middle of it."""

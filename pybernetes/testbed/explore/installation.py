@@ -1,24 +1,62 @@
 """Installs the operator and a scenario's setup in the cluster that all runs are copies of."""
 
 import asyncio
-from contextlib import AsyncExitStack, suppress
+import os
+import shutil
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 from pybernetes.api.core_v1 import Namespace
-from pybernetes.client.connection import open_connection
 from pybernetes.client.settle import NotSettledError
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import AlreadyExists, BadRequest, Invalid
 
-from ..accounts import FIELD_MANAGER
 from ..clusters import ClusterPool
+from ..core.states import Ignores
 from ..launch import Settings
+from ..operator import Command, check_command
 from ..snapshot import Snapshot, take
+from .observer import decode
+from .run import Setting, connect
 from .scenario import ExploreError, Options, Scenario, Target
 from .tasks import slowdown
 
 
-async def launch_settings(options: Options) -> Settings:
+async def prepare(
+    pool: ClusterPool,
+    origin: ClusterSpec | Snapshot,
+    scenario: Scenario,
+    command: Command,
+    options: Options,
+) -> Setting:
+    """Check the input, and then do the setup. Raises ValueError and ExploreError."""
+    ignores = Ignores(options.ignore)
+    _check_program(command, options)
+    launch = await _launch_settings(options)
+    if launch.is_exclusive:
+        if (options.jobs or 1) > 1:
+            raise ValueError("jobs: must be 1, because the operator has fixed ports on the host")
+        options = replace(options, jobs=1)
+    snapshot = await _set_up(pool, origin, scenario, options, launch)
+    objects = (decode(each.key, each.value, snapshot.spec) for each in snapshot.records)
+    start = dict(filter(None, objects))
+    return Setting(scenario, command, options, launch, pool, snapshot, start, ignores)
+
+
+def _check_program(command: Command, options: Options) -> None:
+    check_command(command)
+    program, cwd = os.fspath(command[0]), Path(options.cwd or "").absolute()
+    directories = os.get_exec_path({**os.environ, **(options.env or {})})
+    path = os.pathsep.join(str(cwd / each) for each in directories)
+    is_known = "$(" not in program + path  # a variable gets its value in each run
+    if is_known and not shutil.which(str(cwd / program) if "/" in program else program, path=path):
+        where = f"from {cwd}" if "/" in program else "on the PATH"
+        raise ExploreError(f"cannot run {program}: there is no such executable file {where}")
+
+
+async def _launch_settings(options: Options) -> Settings:
     """Return how the operator runs, after reading its project. Raises ValueError."""
     project = None
     if options.deploy:
@@ -38,7 +76,7 @@ async def launch_settings(options: Options) -> Settings:
     )
 
 
-async def set_up(
+async def _set_up(
     pool: ClusterPool,
     origin: ClusterSpec | Snapshot,
     scenario: Scenario,
@@ -52,10 +90,7 @@ async def set_up(
         and origin.namespace == options.namespace
     ):
         return origin
-    async with AsyncExitStack() as stack:
-        spec = await stack.enter_async_context(pool.fresh(origin))
-        opening = open_connection(spec.kubeconfig, field_manager=FIELD_MANAGER)
-        connection = await stack.enter_async_context(opening)
+    async with pool.fresh(origin) as spec, connect(spec) as connection:
         try:
             with suppress(AlreadyExists):
                 await connection.client.create(Namespace, {"metadata": {"name": options.namespace}})
@@ -73,5 +108,5 @@ async def set_up(
                 await scenario.setup(Target(spec, connection, options.namespace, settle))
                 await settle()
         except NotSettledError as error:
-            raise ExploreError(f"setup: {error}") from None
+            raise ExploreError(str(error)) from None
         return await take(spec, options.namespace)

@@ -11,12 +11,25 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from typing import TypeVar
 
-from ..core import history
-from ..core.plans import Activity
-from ..core.reference import Difference, Reference
+from ..core import findings, history
+from ..core.client_configs import CRD
+from ..core.plans import (
+    KINDS,
+    Activity,
+    Attempt,
+    Plan,
+    is_compared_write,
+    named,
+    plans_of,
+    shard_of,
+)
+from ..core.reference import Difference, Race, Reference
+from ..core.report import Finding
+from ..core.requests import RANDOM
 from ..core.states import State
 from ..operator import first_of
-from .run import Run, Setting, Stuck, running
+from .failures import Stage
+from .run import REPEATS, Run, Setting, Stuck, running
 from .scenario import KOPF_RETRY_S, RETRY_S, ExploreError
 from .tasks import task_group
 
@@ -42,7 +55,7 @@ class Baseline:
     """What the operator does without faults. It grows with every undisturbed run."""
 
     reference: Reference
-    operator_report: str
+    _operator_report: str
     """The refused requests and the output of a reference run."""
 
     def __init__(self, setting: Setting) -> None:
@@ -56,6 +69,8 @@ class Baseline:
         """Whether the operator keeps making writes that have no effect."""
         self.transient: set[int] = set()
         """The steps whose assertions hold only for a while."""
+        self.late: dict[object, Race] = {}
+        """The races that are only changes long after a step."""
         self.notes: dict[str, None] = {}
         self.blocked: dict[str, str] = {}
         """By reason, a pod that cannot start: what the operator does afterwards has no plans."""
@@ -97,8 +112,73 @@ class Baseline:
         if after_s > self.patience_s:
             self._retry_s = self.confirmation_s
 
-    def add(self, trace: Sequence[State]) -> None:
-        """Learn from the states of another undisturbed run."""
+    def plans(self) -> tuple[list[Plan], list[str]]:
+        """Return the plans that the options select, and why some kinds of fault have none.
+
+        Raises ExploreError and ValueError.
+        """
+        runs, start, options = self.activities, self._setting.start, self._setting.options
+        if not any(e.changed and is_compared_write(e) for each in runs[0] for e in each.requests):
+            message = "the operator changed no object in the undisturbed runs"
+            raise ExploreError(f"{message}\n{self._operator_report}")
+        # The pods of the setup have other names in the next exploration.
+        generated = (key for key, obj in start.items() if "generateName" in obj["metadata"])
+        stable = self.reference.stable - {e.name[-len(RANDOM) :] for e in generated if e.namespace}
+        keys = (*start, *(change.key for each in runs[0] for change in each.changes))
+        plans = plans_of(runs, stable, {key.name for key in keys if key.kind == CRD})
+        if options.plans:  # this time, only some of the runs may have made the request
+            plans += [plan for run in runs for plan in plans_of([run], stable)]
+        kinds = options.faults or KINDS
+        plans = [each for each in plans if each.kind in kinds]
+        planned = {each.kind for each in plans}
+        untried = [f"{each} needs {KINDS[each]}" for each in kinds if each not in planned]
+        if not plans:
+            raise ExploreError(f"there is no fault to try: {'; '.join(untried)}")
+        plans = named(plans, options.plans) if options.plans else plans
+        shard, shards = map(int, options.shard.split("/"))
+        return [e for e in plans if shard_of(e, shards, options.namespace) == shard], untried
+
+    def judge(self, attempt: Attempt) -> list[Difference]:
+        """Return the differences of an attempt that no undisturbed run so far has had."""
+        return [
+            each
+            for each in findings.judged_again(attempt, self.reference)
+            if each.symptom not in self.violations
+            and not (self.repeats_writes and each.path == REPEATS)
+        ]
+
+    def excuses(self, suspect: Attempt) -> bool:
+        """Return whether its differences, or a later retry, have turned out to be normal."""
+        was_hasty = 0 < suspect.waited_s < self.patience_s - 1
+        return was_hasty or not self.judge(suspect)
+
+    def own_findings(self) -> list[Finding]:
+        """Return what is wrong without any fault."""
+        steps = [each.step for each in self.activities[0]]
+        races = [race for key, race in self.reference.races.items() if key not in self.late]
+        violations = (findings.of_violation(*each, steps) for each in self.violations.values())
+        return [*findings.of_races(races, steps), *violations]
+
+    def learn_from_unfired(self, attempt: Attempt) -> None:
+        """Learn from a run whose fault never fired, if its objects differ nevertheless."""
+        has_restarted = attempt.previous == attempt.step  # for a stale view, which disturbs it
+        if not has_restarted and findings.judged_again(attempt, self.reference, only_objects=True):
+            self._add(attempt.trace)
+
+    def learn_from_control(self, control: Attempt) -> None:
+        """Learn from an undisturbed run that has waited as long as a repetition."""
+        for each in control.differences:
+            if each.type in ("invariant", "crash", "busy", "scenario"):
+                self.violations.setdefault(each.symptom, (control.step, each))
+        if control.trace:
+            before = self.reference.races
+            self._add(control.trace)
+            if control.has_fired:
+                self.late |= {
+                    k: race for k, race in self.reference.races.items() if k not in before
+                }
+
+    def _add(self, trace: Sequence[State]) -> None:
         self._traces.append([*trace])
         self._learn()
 
@@ -106,12 +186,12 @@ class Baseline:
         setting = self._setting
         self.reference = Reference(setting.start, self._traces, setting.ignores, self._together)
 
-    async def record(self, count: int) -> None:
+    async def record(self, count: int, stage: Stage) -> None:
         """Make reference runs, which take each step together. Raises ExploreError."""
         runs: list[Run] = []
         async with AsyncExitStack() as stack:
             for _ in range(count):
-                runs.append(await stack.enter_async_context(running(self._setting)))
+                runs.append(await stack.enter_async_context(running(self._setting, stage)))
             traces: list[list[State]] = [[] for _ in runs]
             self._traces += traces
             self._together = count
@@ -124,10 +204,10 @@ class Baseline:
                     self._end_step(run)
                 if not all(goes_on := await _each(runs, Run.next_step)):
                     break
-        self.operator_report = runs[0].operator.report()
-        self.activities += [run.activities for run in runs]
-        if any(goes_on) or len(set(map(len, self.activities))) > 1:
-            raise ExploreError("the scenario must have the same number of steps in every run")
+            self.activities += [run.activities for run in runs]
+            if any(goes_on) or len(set(map(len, self.activities))) > 1:
+                raise ExploreError("the scenario must have the same number of steps in every run")
+        self._operator_report = runs[0].operator.report()
 
     def _end_step(self, run: Run) -> None:
         """Leave out the requests that the operator made only because the run waited so long."""
@@ -189,6 +269,14 @@ class Baseline:
             await _each(runs, lambda run: run.rest(self._setting.options.quiet_s))
 
 
+async def record_baseline(setting: Setting, stage: Stage) -> Baseline:
+    """Make all reference runs. Raises ExploreError."""
+    baseline, options = Baseline(setting), setting.options
+    for count in [1] * options.references if options.jobs == 1 else [options.references]:
+        await baseline.record(count, stage)
+    return baseline
+
+
 async def _each(runs: Sequence[Run], work: Callable[[Run], Awaitable[R]]) -> list[R]:
     """Do the same in all runs at once. Raises ExploreError."""
 
@@ -197,8 +285,7 @@ async def _each(runs: Sequence[Run], work: Callable[[Run], Awaitable[R]]) -> lis
             return await work(run)
         except Stuck as stuck:
             run.observer.check_not_stalled()
-            step = len(run.activities)
-            message = f"{f'step {step}' if step else 'startup'}, without any fault: {stuck}"
+            message = str(stuck)
             if stuck.difference.type != "crash":
                 message += f"\n{run.operator.report()}"
             if len(runs) > 1 and "address already in use" in run.operator.output.lower():

@@ -4,7 +4,13 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    aclosing,
+    asynccontextmanager,
+    suppress,
+)
 
 from pybernetes.client.connection import Connection, open_connection
 from pybernetes.client.settle import Components, NotSettledError
@@ -13,7 +19,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..accounts import FIELD_MANAGER
-from ..clusters import ClusterPool
+from ..clusters import ClusterPool, cause_of
 from ..core import history
 from ..core.plans import Activity, is_compared_write
 from ..core.reference import Difference
@@ -23,8 +29,9 @@ from ..core.states import Ignores, Key
 from ..launch import Settings, launch
 from ..operator import Command, Operator, OperatorError, OperatorExited, first_of
 from ..snapshot import Snapshot
+from .failures import Stage
 from .observer import Observer, observing
-from .scenario import AssertedStep, ExploreError, Options, Scenario, Target
+from .scenario import REQUEST_S, AssertedStep, ExploreError, Options, Scenario, Target
 from .tasks import in_background, slowdown
 
 STARTUP = Step("the operator starts")
@@ -43,6 +50,8 @@ ASSERTION_S = 0.5
 """How often a step's assertions are checked; they can be commands, for which there is no event."""
 ASSERTION = ("assertion",)
 """The path of the difference that they do not hold."""
+REPEATS = ("repeats",)
+"""The path of the difference that the operator repeats a write without effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +88,9 @@ class Run:
         components: Components,
         observer: Observer,
         operator: Operator,
+        stage: Stage,
     ) -> None:
-        self._options, self._ignores = setting.options, setting.ignores
+        self._options, self._ignores, self._stage = setting.options, setting.ignores, stage
         self._connection, self._components = connection, components
         self.observer, self.operator = observer, operator
         self.on_settle: Callable[[], Awaitable[object]] = lambda: self.rest(self._options.quiet_s)
@@ -150,6 +160,7 @@ class Run:
 
     async def next_step(self) -> bool:
         """Perform the next step; return False if there is none. Raises Stuck."""
+        self._stage.name = f"step {len(self.activities)}"
         try:
             step = await anext(self.steps, None)
         except ExploreError as error:
@@ -271,10 +282,11 @@ class Run:
     async def wait_for_change(self, timeout_s: float) -> None:
         """Wait at most `timeout_s` for an object to change after `rest`, or the operator to end."""
         with suppress(TimeoutError):
-            await asyncio.wait_for(self.observer.has_changed.wait(), timeout_s)
+            async with asyncio.timeout(timeout_s):
+                await self.observer.has_changed.wait()
 
     def violations(self, skipped: Sequence[object] = ()) -> list[Difference]:
-        """Return the violations of the user's invariants."""
+        """Return the violations of the user's invariants. Raises ExploreError if one is broken."""
         found = []
         for invariant in self._options.invariants:
             name = getattr(invariant, "__name__", repr(invariant))
@@ -282,6 +294,8 @@ class Run:
                 problem = "it returned False" if invariant(self.observer.objects()) is False else ""
             except (AssertionError, LookupError) as error:
                 problem = f"{type(error).__name__}: {error}"
+            except Exception as error:
+                raise ExploreError(f"invariant {name} fails: {cause_of(error)}") from error
             message = f"invariant {name} is violated: {problem}"
             if problem:
                 path = (name, str(self._options.invariants.index(invariant)))
@@ -289,13 +303,19 @@ class Run:
         return [each for each in found if each.symptom not in skipped]
 
 
+def connect(spec: ClusterSpec) -> AbstractAsyncContextManager[Connection]:
+    """Open the connection of a scenario."""
+    return open_connection(spec.kubeconfig, field_manager=FIELD_MANAGER, timeout_s=REQUEST_S)
+
+
 @asynccontextmanager
-async def running(setting: Setting) -> AsyncIterator[Run]:
+async def running(setting: Setting, stage: Stage) -> AsyncIterator[Run]:
     """Yield a run whose operator has not started yet; afterwards nothing of it is left."""
+    stage.name = "startup"
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
         spec = await enter(setting.pool.fresh(setting.snapshot))
-        connection = await enter(open_connection(spec.kubeconfig, field_manager=FIELD_MANAGER))
+        connection = await enter(connect(spec))
         operator = await enter(
             launch(
                 setting.command,
@@ -310,7 +330,8 @@ async def running(setting: Setting) -> AsyncIterator[Run]:
         if operator.webhooks:
             await components.settle(ignore_blocked=True)
         observer = await enter(observing(spec, setting.start, setting.ignores))
-        run = Run(setting, spec, connection, components, observer, operator)
+        run = Run(setting, spec, connection, components, observer, operator, stage)
         await enter(aclosing(run.steps))
         await enter(in_background(run.supervise()))
         yield run
+        stage.name = "clean-up"

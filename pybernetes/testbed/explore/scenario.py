@@ -16,6 +16,8 @@ from pybernetes.testbed.core.reproduction import literal
 TIME_LIMIT_S = 600.0
 QUIET_S = 1.0
 SETTLE_S = 60.0
+REQUEST_S = 60.0
+"""The deadline of a scenario's requests. It outlasts that of a webhook, whose error says more."""
 REFERENCES, REFERENCES_MAX = 3, 16
 JOBS_MAX = 48
 """Each run needs two of the host's networks."""

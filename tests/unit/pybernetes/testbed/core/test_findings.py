@@ -30,7 +30,7 @@ def test_a_finding_is_a_timeline_that_ends_with_the_difference_and_a_test() -> N
     failed = replace(attempt(KILL, MISSING), has_restarted=True)
     step = replace(failed.activities[1], requests=(write,), notes=((2, "it starts again"),))
     failed = replace(failed, activities=(failed.activities[0], step))
-    assert findings.of_attempt(failed, [MISSING], [KILL, FAIL], START).text.splitlines() == [
+    assert findings.of_group([failed, attempt(FAIL, MISSING)], START).text.splitlines() == [
         "kill after create secrets ns/a in step 1: Service ns/a is missing",
         "    step 1: create",
         "      create secrets ns/a: 201, the operator is killed before it gets the response",
@@ -58,7 +58,9 @@ def test_a_finding_is_a_timeline_that_ends_with_the_difference_and_a_test() -> N
         (attempt(FAIL, MISSING), True),
         (attempt(FAIL, MISSING, step=2), False),
         (attempt(FAIL, replace(MISSING, type="extra")), False),
-        (attempt(KILL, MISSING, replace(MISSING, type="extra"), step=2), True),
+        (attempt(KILL, MISSING, step=2), True),
+        (attempt(KILL, MISSING, replace(MISSING, type="extra")), False),
+        (attempt(KILL, replace(MISSING, key=SERVICE._replace(name="b"))), False),
         (attempt(Plan("downtime", 0, 1), MISSING), False),
     ],
 )
@@ -77,6 +79,13 @@ def test_plans_are_grouped_by_their_damage(other: Attempt, is_same: bool) -> Non
         ({"list": [{"type": "A", "ok": True}]}, {"list": [{"type": "A", "ok": False}]}),
         ({"list": [{"args": ["-v"]}]}, {"list": [{"args": ["-v", "-x"]}]}),
         ({"list": ["a", "a"]}, {"list": ["a"]}),
+        *(
+            tuple({"metadata": {"generation": 2}, "status": status(n)} for n in (2, 1))
+            for status in (
+                lambda n: {"observedGeneration": n},
+                lambda n: {"conditions": [{"type": "Ready", "observedGeneration": n}]},
+            )
+        ),
     ],
 )
 def test_the_last_line_of_the_test_tells_the_reference_from_the_run(good: Any, bad: Any) -> None:

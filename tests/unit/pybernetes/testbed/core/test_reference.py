@@ -5,6 +5,7 @@ import pytest
 
 from pybernetes.machinery.resource import Json
 from pybernetes.testbed.core import findings
+from pybernetes.testbed.core.plans import Plan
 from pybernetes.testbed.core.reference import Reference
 from pybernetes.testbed.core.states import Ignores, Key, State, is_derived, words_of
 
@@ -176,6 +177,55 @@ def test_only_the_pods_of_built_in_controllers_are_derived() -> None:
 )
 def test_a_status_may_show_that_a_fault_is_over(status: Json, differs: bool) -> None:
     assert bool(differences(learn(widget(), widget()), widget(status=status))) == differs
+
+
+@pytest.mark.parametrize("expected", ["True", "False", None])
+@pytest.mark.parametrize("found", ["True", "False", None])
+@pytest.mark.parametrize(
+    ("plan", "step", "is_hidden"),
+    [
+        (Plan("downtime", 1, 2), 2, True),
+        (Plan("downtime", 1, 2), 3, True),
+        (Plan("downtime", 1, 2), 0, False),
+        (Plan("downtime", 2, 2), 2, False),
+        (Plan("stale-view", 1, 2), 2, False),
+    ],
+)
+def test_a_false_condition_counts_as_absent_only_after_a_hidden_step(
+    expected, found, plan, step, is_hidden
+):
+    def suspended(status, size):
+        conditions = [{"type": "Suspended", "status": status, "reason": "Why"}] if status else []
+        return widget(status={"conditions": conditions, "size": size})
+
+    reference = learn(suspended(expected, 1), suspended(expected, 1))
+    seen = reference.differences(state(suspended(found, 2)), 0, -1, plan.has_hidden_steps(step))
+    is_alike = expected == found or (is_hidden and {expected, found} == {"False", None})
+    assert {each.path[1] for each in seen} == ({"size"} if is_alike else {"size", "conditions"})
+
+
+def observed(generation, seen):
+    status = {"observedGeneration": seen, "child": {"observedGeneration": seen}}
+    return widget(metadata={"generation": generation}, status=status)
+
+
+@pytest.mark.parametrize(
+    ("expected", "found", "value"),
+    [
+        (observed(2, 2), observed(3, 3), ""),
+        (observed(2, 2), observed(3, 2), "outdated"),
+        (observed(2, 2), observed(2, None), "not set"),
+        (observed(2, 1), observed(2, 2), ""),
+        (observed(2, 1), observed(5, 3), ""),
+    ],
+)
+def test_an_observed_generation_must_be_current_if_that_of_the_references_is(
+    expected, found, value
+):
+    message = f"Widget ns/a: status.observedGeneration is {value}, expected current"
+    assert differences(learn(expected, expected), found) == [message] * bool(value)
+    ignoring = learn(expected, expected, ignore=("Widget:status.observedGeneration",))
+    assert differences(ignoring, found) == []
 
 
 def test_a_timestamp_that_only_some_runs_have_is_no_finding() -> None:
