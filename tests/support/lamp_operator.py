@@ -3,7 +3,8 @@
 The ConfigMap `switch` says whether a lamp is on. While it is, there is one Secret with a generated
 name and a random content. The operator exits when a response is lost.
 
-`careless` ignores errors and trusts a stale list. `race` also polls instead of watching.
+`careless` ignores errors and trusts a stale list. `race` polls instead of watching, and marks a
+lamp that it had to create twice.
 """
 
 import json
@@ -17,7 +18,7 @@ from urllib.error import HTTPError
 
 from widget_operator import Api  # type: ignore[import-not-found]
 
-POLL_S = 0.05
+POLL_S = 0.1
 
 
 def reconcile(api: Any, base: str, switch: Any, bug: str) -> None:
@@ -32,6 +33,8 @@ def reconcile(api: Any, base: str, switch: Any, bug: str) -> None:
         try:
             api.call("POST", f"{base}/secrets", lamp)
         except HTTPError:
+            if bug == "race":
+                lamp["type"] = "retried"
             if bug != "careless":
                 api.call("POST", f"{base}/secrets", lamp)
     for lamp in lamps if not is_on else ():

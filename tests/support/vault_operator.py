@@ -12,7 +12,7 @@ from urllib.error import HTTPError
 
 from widget_operator import Api, lead  # type: ignore[import-not-found]
 
-PAUSE_S = 1.5
+PAUSE_S = 0.8
 STREAMING = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
 
 api = Api()
@@ -50,7 +50,7 @@ def reconcile(metadata: Any) -> None:
         api.call("POST", f"{base}/secrets", {"metadata": {"name": "key"}})
 
 
-lead(api)
+lead(api, renew_s=1)
 for line in api.open("GET", f"{base}/configmaps?watch=true&{STREAMING}"):
     event = json.loads(line)
     if event["type"] != "DELETED" and event["object"]["metadata"].get("name") == "switch":

@@ -73,7 +73,7 @@ def serve_webhooks(port: int, directory: Path) -> None:
     threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
-def lead(api: Api) -> None:
+def lead(api: Api, renew_s: float = RENEW_S) -> None:
     """Take the Lease, which never expires, and keep renewing it."""
     leases = f"/apis/coordination.k8s.io/v1/namespaces/{api.namespace}/leases"
     with suppress(HTTPError):
@@ -84,7 +84,7 @@ def lead(api: Api) -> None:
 
     def renew() -> None:
         while True:
-            time.sleep(RENEW_S)
+            time.sleep(renew_s)
             api.call("PUT", f"{leases}/widgets", lease)
 
     threading.Thread(target=renew, daemon=True).start()

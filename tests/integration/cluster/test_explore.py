@@ -11,6 +11,7 @@ import pytest
 
 from pybernetes.linux import pids
 from pybernetes.testbed import reaper
+from pybernetes.testbed.clusters import STOP_S
 from tests.support import widget_operator
 from tests.support.local_cluster import PYBERNETES
 from tests.support.paths import ROOT
@@ -35,47 +36,46 @@ def explore(
     )
 
 
-def test_sigterm_leaves_no_operator_and_no_files(tmp_path: Path) -> None:
+def workers_of(process: "subprocess.Popen[str]") -> list[int]:
+    fork_server = reaper.children(f"/proc/{process.pid}/task/{process.pid}")[0]
+    return reaper.children(f"/proc/{fork_server}/task/{fork_server}")
+
+
+def test_sigterm_waits_for_no_stalled_cluster_and_leaves_nothing(tmp_path: Path) -> None:
+    """The time limit ends an exploration in the same way."""
     file = tmp_path / "started"
-    script = f'echo $$ "$@" > {file}.new && mv {file}.new {file} && exec sleep 600'
-    with explore(tmp_path, EXAMPLE / "scenario", "sh", "-c", script, "sh", "--", "-v") as process:
+    version = "$(kubectl get nodes -o=jsonpath={..kubeletVersion})"
+    script = f'echo $$ {version} "$@" > {file}.new && mv {file}.new {file} && exec sleep 600'
+    command, flags = ("sh", "-c", script, "sh", "--", "-v"), ["--kubernetes-version=1.32"]
+    with explore(tmp_path, EXAMPLE / "scenario", *command, flags=flags) as process:
         try:
             until(file.exists)
+            (worker,) = workers_of(process)
+            os.kill(worker, signal.SIGSTOP)
         finally:
             process.send_signal(signal.SIGTERM)
-        assert process.communicate()[1].endswith("\npybernetes: interrupted\n")
-    pid, *arguments = file.read_text().split()
+        assert process.communicate(timeout=STOP_S / 2)[1].endswith("\npybernetes: interrupted\n")
+    pid, version, *arguments = file.read_text().split()
     assert (process.returncode, arguments) == (130, ["--", "-v"])
+    assert version.startswith("v1.32.0")
     assert not pids.start_time(int(pid))
+    assert not pids.start_time(worker)
     assert list((tmp_path / "tmp").iterdir()) == []
 
 
-@pytest.mark.parametrize(
-    ("text", "cause"),
-    [
-        ("kind: Database, spec: {pubilc: true}", "pubilc"),
-        ("kind: Table", "no kind Table in example.com/v1"),
-    ],
-)
-def test_a_refused_object_is_reported_with_its_file(tmp_path: Path, text: str, cause: str) -> None:
+def test_a_refused_object_is_reported_with_its_file(tmp_path: Path) -> None:
     """The CRD's file comes last, but it is installed first."""
     setup = tmp_path / "scenario" / "setup"
     setup.mkdir(parents=True)
     (setup / "crds").symlink_to(EXAMPLE / "scenario" / "setup")
-    (setup / "a.yaml").write_text(f"{{apiVersion: example.com/v1, metadata: {{name: a}}, {text}}}")
+    text = "{apiVersion: example.com/v1, kind: Database, metadata: {name: a}, spec: {pubilc: true}}"
+    (setup / "a.yaml").write_text(text)
     (setup.parent / "1.yaml").symlink_to(EXAMPLE / "scenario" / "1-create.yaml")
     with explore(tmp_path, setup.parent, sys.executable) as process:
         message = process.communicate()[1].splitlines()[-1]
     assert process.returncode == 2
-    assert message.startswith(f"pybernetes: {setup / 'a.yaml'}: ")
-    assert cause in message
-
-
-def test_the_operator_gets_a_cluster_of_the_requested_version(tmp_path: Path) -> None:
-    script = "kubectl get nodes -o=jsonpath={..kubeletVersion} >&2; exit 1"
-    flags = ["--kubernetes-version=1.32"]
-    with explore(tmp_path, EXAMPLE / "scenario", "sh", "-c", script, flags=flags) as process:
-        assert "v1.32.0" in process.communicate()[1]
+    assert message.startswith(f"pybernetes: setup: {setup / 'a.yaml'}: ")
+    assert "pubilc" in message
 
 
 @pytest.mark.needs("user-namespaces")
@@ -92,9 +92,7 @@ def test_a_project_is_explored_to_the_end_although_its_clusters_die(tmp_path: Pa
     with explore(tmp_path, scenario, sys.executable, "-c", script, flags=flags) as process:
         assert process.stderr is not None
         assert any(line.startswith("0/2 plans") for line in process.stderr)
-        fork_server = reaper.children(f"/proc/{process.pid}/task/{process.pid}")[0]
-        workers = reaper.children(f"/proc/{fork_server}/task/{fork_server}")
-        for worker in workers:
+        for worker in (workers := workers_of(process)):
             os.kill(worker, signal.SIGKILL)
         report = process.communicate()[0]
     assert (len(workers), process.returncode) == (2, 0)

@@ -15,18 +15,29 @@ from tests.support.paths import ROOT
 BLOCK = re.compile(r"(?:<!-- runs: operator -->\n)?```(\w+)\n(.*?)```\n", re.DOTALL)
 TIMEOUT_S = 1800
 """Far more than a loaded machine needs. It also replaces the explorer's time limit."""
+FLAGS = (f"--time-limit={TIMEOUT_S}", "--references=2", "--quiet-time=0.2", "--jobs=2")
+FAULTS = "--faults=kill,fail,downtime"
+"""The kinds of fault that show the page's bugs."""
+FAILED = re.compile(r"^\d+\. (.*?): |^  The same happens with:\n((?:    .*\n)+)", re.MULTILINE)
 
 
-def run(step: Step, directory: Path) -> str:
-    """Return the output of a command; the page shows its last line."""
+def run(step: Step, directory: Path, before: str) -> str:
+    """Return the output of a command; the page shows its last line.
+
+    An exploration runs only the plans that have failed in the output before, if there are any.
+    """
     environment = os.environ | {
         "PATH": f"{PYBERNETES.parent}{os.pathsep}{os.environ['PATH']}",
-        "PYTEST_ADDOPTS": f"--basetemp={directory.parent / 'pytest'}",
+        "PYTEST_ADDOPTS": f"--basetemp={directory.parent / 'pytest'} -p pybernetes",
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",  # a reader has none of our other plugins
         "no_proxy": "*",
     }
-    command = step.command.replace(" explore ", f" explore --time-limit={TIMEOUT_S} ")
+    command = step.command.split()
+    if "explore" in command:
+        plans = [line for each in FAILED.findall(before) for line in "".join(each).splitlines()]
+        command[2:2] = (*FLAGS, FAULTS, *(f"--plan={each.strip()}" for each in plans))
     done = subprocess.run(
-        command.split(), cwd=directory, env=environment, stdout=subprocess.PIPE, text=True
+        command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True
     )
     print(done.stdout)
     step.check(done.stdout.splitlines()[-1:])
@@ -48,10 +59,12 @@ def test_the_tutorial_finds_and_fixes_three_bugs(tmp_path: Path) -> None:
     for block in BLOCK.finditer((ROOT / "docs" / "operator-tutorial.md").read_text()):
         language, text = block.groups()
         for step in steps(block[0], "operator"):
-            output += run(step, directory)
+            output += run(step, directory, output)
         if language == "python":
             (directory / text.split()[1]).write_text(text)
         elif language == "diff":
             patch(directory / "controller.py", text)
         elif language == "text":  # several plans show each bug, but with one difference
             assert text.splitlines()[-1] in output.splitlines()
+    failed = re.findall(r"(\d+) failed\.$", output, re.MULTILINE)
+    assert output.endswith(f"Plans: {failed[0]} passed.\n")
