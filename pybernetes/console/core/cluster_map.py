@@ -146,6 +146,7 @@ def _workload(cards: Cards, workload: Workload, limit: int) -> Json:
             "state": batch.state,
             "status": pod_states.status(pod),
             "outdated": batch.is_outdated,
+            "finished": pod.status.phase in ("Succeeded", "Failed"),
         }
         for batch, pod in _sample(batches, limit)
     ]

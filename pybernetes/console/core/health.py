@@ -19,22 +19,22 @@ FINDINGS_MAX: Final = 100
 def health(model: Model, namespace: str, findings: Sequence[Finding]) -> Json:
     """Return a `Health` of static/protocol.d.ts. Starting objects do not count as healthy."""
     cards, snapshot = Cards(model, findings), model.snapshot
-    counts: Json = {}
+    states: dict[str, Mapping[State, int]] = {}
     if snapshot.has_read(Node):
-        counts["nodes"] = _tally(model.nodes.states)
+        states["nodes"] = model.nodes.states
     if snapshot.has_read(Pod, namespace) or snapshot.has_read(Deployment, namespace):
         workloads = model.workloads.roots(namespace)
-        counts["workloads"] = _tally(Counter(map(cards.of_workload, workloads)))
+        states["workloads"] = Counter(map(cards.of_workload, workloads))
     if snapshot.has_read(Pod, namespace):
-        counts["pods"] = _tally(model.pod_states(namespace))
+        states["pods"] = model.pod_states(namespace)
     if snapshot.has_read(Service, namespace):
         services = snapshot.list(Service, namespace)
-        states = Counter(cards.of_service(each, cards.backends(each)) for each in services)
-        counts["services"] = _tally(states)
+        states["services"] = Counter(cards.of_service(e, cards.backends(e)) for e in services)
     return {
         "findings": [to_json(each) for each in findings[:FINDINGS_MAX]],
         "more": max(0, len(findings) - FINDINGS_MAX),
-        "counts": counts,
+        "counts": {name: _tally(each) for name, each in states.items()},
+        "failing": [name for name, each in states.items() if each.get("error")],
         "unreadable": model.unreadable(namespace),
     }
 

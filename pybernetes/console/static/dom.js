@@ -90,7 +90,8 @@ function patchChildren(parent, wanted) {
 function patch(node, wanted) {
   if (node instanceof Element && wanted instanceof Element) {
     for (const name of node.getAttributeNames()) {
-      if (!wanted.hasAttribute(name)) node.removeAttribute(name);
+      // It is the user who opens a <details>.
+      if (!wanted.hasAttribute(name) && name !== "open") node.removeAttribute(name);
     }
     for (const { name, value } of wanted.attributes) {
       if (node.getAttribute(name) !== value) node.setAttribute(name, value);

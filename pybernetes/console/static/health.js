@@ -20,26 +20,28 @@ const TILES = [
  * @param {string} label
  * @param {string[]} path
  * @param {Tally} tally
+ * @param {boolean} isFailing
  */
-function tile(label, path, { healthy, total }) {
+function tile(label, path, { healthy, total }, isFailing) {
+  const bar = total ? `health${isFailing ? " failing" : ""}` : "";
   return h(
     "a",
     { class: "tile", href: url(path) },
     h("span", { class: "label" }, label),
     h("span", {}, h("strong", {}, number(healthy)), ` of ${number(total)} healthy`),
-    h("progress", { class: total ? "health" : "", value: healthy, max: total || 1, "aria-hidden": "true" }),
+    h("progress", { class: bar, value: healthy, max: total || 1, "aria-hidden": "true" }),
   );
 }
 
 /** @param {Health} health */
-function content({ counts, findings, more, unreadable }) {
+function content({ counts, failing, findings, more, unreadable }) {
   const scope = namespace() ? `namespace ${namespace()}` : "the cluster";
   const total = findings.length + more;
   return [
     h(
       "div",
       { class: "tiles" },
-      TILES.map(([key, label, path]) => counts[key] && tile(label, path, counts[key])),
+      TILES.map(([key, label, path]) => counts[key] && tile(label, path, counts[key], failing.includes(key))),
     ),
     h(
       "p",

@@ -186,7 +186,8 @@ function columns(map) {
     h("h2", {}, title),
   );
   const nodes = map.nodes.length <= NODE_CARDS_MAX ? map.nodes : [];
-  const onNodes = Map.groupBy(map.workloads.flatMap(podsOf), (pod) => pod.node);
+  const active = map.workloads.flatMap(podsOf).filter((pod) => !pod.finished);
+  const onNodes = Map.groupBy(active, (pod) => pod.node);
   return [
     h(
       "div",

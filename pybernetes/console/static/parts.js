@@ -161,15 +161,21 @@ export function findingCard({ severity, reason, summary, chain, count: affected,
         evidence.map((line) => h("li", {}, plain(line))),
       ),
     log.length > 0 && h("pre", {}, logStyler()(log.join("\n"))),
-    next && h("p", { class: "next" }, h("strong", {}, "Next step: "), withCode(next)),
+    next && h("div", { class: "next" }, h("strong", {}, "Next step: "), withCode(next)),
   );
 }
 
 /**
- * Marks up the command with which a next step may end.
+ * Marks up the command with which a next step may end. A script is long, and starts folded.
  * @param {string} text
  */
 function withCode(text) {
   const start = text.search(/(?<=^|: )(kubectl|pybernetes|docker|echo|sh|sudo) /);
-  return start < 0 ? [text] : [text.slice(0, start), h("code", {}, text.slice(start))];
+  if (start < 0) return [text];
+  const code = h("code", {}, text.slice(start));
+  const isScript = text.startsWith("sh ", start);
+  return [
+    text.slice(0, start),
+    isScript ? h("details", {}, h("summary", {}, "Show the command"), code) : code,
+  ];
 }

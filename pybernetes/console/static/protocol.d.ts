@@ -75,6 +75,8 @@ export interface Health {
   more: number;
   /** A key is missing if the user may not list the resource. */
   counts: { nodes?: Tally; workloads?: Tally; pods?: Tally; services?: Tally };
+  /** The counts that include an object in the state "error". */
+  failing: string[];
   /** The resources that the user may not list, which were therefore not checked. */
   unreadable: string[];
 }
@@ -93,6 +95,8 @@ export interface MapPod {
   status: string;
   /** Whether it belongs to an older revision of its workload. */
   outdated: boolean;
+  /** Whether it has succeeded or failed, so that its node no longer counts it. */
+  finished: boolean;
 }
 export interface MapWorkload extends Card {
   /** At most 60 (600 in all), sorted by name; those that are not ok are always among them if they fit. */

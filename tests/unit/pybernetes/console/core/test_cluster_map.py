@@ -53,7 +53,7 @@ def test_an_ingress_is_linked_through_its_service_to_pods_and_nodes() -> None:
         return Ref(resource, kind, "default", name)._asdict() | {"state": "ok", "detail": detail}
 
     pod_entry = {"name": "web-1-0", "node": "node-1", "state": "ok", "status": "Running"}
-    pods = {"pods": [pod_entry | {"outdated": False}], "morePods": 0}
+    pods = {"pods": [pod_entry | {"outdated": False, "finished": False}], "morePods": 0}
     assert map_of(model) == {
         "routes": [
             card("ingresses.networking.k8s.io", "Ingress", "shop", "shop.test")
@@ -172,6 +172,8 @@ def test_nodes_are_in_natural_order_with_the_totals_of_their_running_pods() -> N
         ("node-9", "idle", 0, 0, 0, 0),
         ("node-10", "error", 0, 0, 0, 0),
     ]
+    pods = [each for card in map_of(model)["workloads"] for each in card["pods"]]
+    assert sorted(each["name"] for each in pods if not each["finished"]) == ["a", "b"]
 
 
 def test_findings_override_states_and_mark_similarly_stuck_pods() -> None:

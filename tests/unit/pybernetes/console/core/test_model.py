@@ -166,6 +166,7 @@ def test_ready_or_idle_objects_without_findings_count_as_healthy() -> None:
         "pods": {"total": 3, "healthy": 2},
         "services": {"total": 1, "healthy": 0},
     }
+    assert value["failing"] == ["nodes", "services"]
     assert health(model, "other", [])["counts"]["pods"] == {"total": 0, "healthy": 0}
 
 
