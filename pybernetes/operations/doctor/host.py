@@ -24,6 +24,7 @@ FILES_MIN: Final = 4096
 INOTIFY_FREE_MIN: Final = 16
 """Free inotify instances. A node needs up to three, as do many pods; the limit is per user."""
 IN_DELETE_SELF: Final = 0x400
+ONLY_LIMITS: Final = "this affects only resource limits, and pods run without them"
 
 
 def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
@@ -34,8 +35,9 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     if not (is_privileged := preflight.is_privileged()) and not is_confined:
         ids = host_isolation.user_id_restriction(spec)
         yield check("user-ids", ids, "images can switch users", WARNING)
-    if (cgroups := host_isolation.cgroup_restriction()) and namespaces and is_confined:
-        cgroups = Restriction("resource limits are not enforced", namespaces.fix)
+    if cgroups := host_isolation.cgroup_restriction():
+        cause, fix = namespaces if namespaces and is_confined else cgroups
+        cgroups = Restriction(f"{cause}; {ONLY_LIMITS}", fix)
     yield check("cgroups", cgroups, "limits are enforced", WARNING)
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
     is_bridged = spec.privileged if spec else is_privileged
