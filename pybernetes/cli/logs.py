@@ -6,6 +6,7 @@ import select
 import sys
 import time
 from contextlib import closing
+from datetime import datetime
 from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterError
@@ -15,10 +16,17 @@ from .arguments import Commands, existing
 
 POLL_S = 0.1
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_PREFIX = re.compile(
+    r"timestamp=\S+ level=(\w+) (?:program=\S+ )?component=(\S+)"
+    r' event=(?:"((?:[^"\\]|\\.)*)"|(\S+))'
+)
 
 
 def add_command(commands: Commands) -> None:
     parser = commands.add_for_cluster("logs", _logs, "Print the logs of a cluster's services.")
+    parser.epilog = (
+        "A terminal gets short lines in local time; a pipe gets logfmt, as it is stored."
+    )
     add = parser.add_argument
     help = "such as apiserver, supervisor, node-1, or node for all nodes (default: all services)"
     add("service", nargs="?", default="", metavar="SERVICE", help=help)
@@ -46,16 +54,26 @@ def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> No
             f"there is no service {service!r}; choose from {', '.join(known)}. For a pod, use"
             " `kubectl logs`"
         )
-    width = max(map(len, names))
+    width, is_terminal = max(map(len, names)), sys.stdout.isatty()
     with closing(logs.batches(directory, service, tail, follow=follow)) as batches:
         for lines in batches:
             for line in lines:
                 text = line.text.decode(errors="backslashreplace").removesuffix("\n")
                 text = _CONTROL.sub(lambda match: repr(match[0])[1:-1], text)
+                text = _shortened(text, line.time) if is_terminal else text
                 print(text if line.service == service else f"{line.service:<{width}}  {text}")
             if not follow:
                 return
             pause()
+
+
+def _shortened(text: str, timestamp: str) -> str:
+    if (found := _PREFIX.match(text)) is None:
+        return text
+    level, component, quoted, bare = found.groups()
+    when = datetime.fromisoformat(timestamp).astimezone()
+    mark = "" if level == "info" else f"{level.upper()} "
+    return f"{when:%m-%d %H:%M:%S} {mark}{component}: {quoted or bare}{text[found.end() :]}"
 
 
 def pause() -> None:

@@ -154,6 +154,8 @@ def describe(config: object) -> dict[str, str]:
 
 
 def _text(value: object) -> str:
+    if value is None or isinstance(value, bool):
+        return "" if value is None else str(value).lower()
     return ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
 
 

@@ -143,11 +143,13 @@ class Controller(Generic[K, S]):
                     self._record_error(key, error.message)
                 self.queue.retry(key, error)
             except errors.ApiError as error:
-                self._log.warning("sync failed", key=key, reason=error.reason, error=error.message)
+                self._log.warning(
+                    "sync failed", key=_name(key), reason=error.reason, error=error.message
+                )
                 self._record_error(key, error.message)
                 self.queue.retry(key, error)
             except Exception as error:  # boundary: one bad object must not stop the rest
-                self._log.exception("sync failed", key=key)
+                self._log.exception("sync failed", key=_name(key))
                 self._record_error(key, repr(error))
                 self.queue.retry(key, error)
             finally:

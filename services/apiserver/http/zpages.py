@@ -50,11 +50,7 @@ def statusz(
 
 def flagz(accept: str, config: object) -> Response:
     """Return `/flagz`, without the values of secret settings. Raises NotAcceptable."""
-    literals = {"None": "", "True": "true", "False": "false"}
-    flags = {
-        name.replace("_", "-"): literals.get(text, text)
-        for name, text in sorted(describe(config).items())
-    }
+    flags = {name.replace("_", "-"): text for name, text in sorted(describe(config).items())}
     return _page("Flagz", accept, {"flags": flags}, flags)
 
 

@@ -40,6 +40,7 @@ from ..core.pods.plan import (
     StartContainer,
     Step,
     StopContainer,
+    log_fields,
 )
 from ..core.pods.resize import is_deferred, with_effective_resources
 from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
@@ -382,7 +383,7 @@ class PodWorker:
     def _log(self, *steps: Step) -> None:
         meta = self._pod.metadata
         for step in steps:
-            log.info("step", pod=meta.name, namespace=meta.namespace, step=repr(step))
+            log.info("step", pod=meta.name, namespace=meta.namespace, **log_fields(step))
 
     async def _perform(self, step: Step, observed: Observed) -> None:
         """Perform one step; a failure is recorded and retried later."""

@@ -61,7 +61,7 @@ class Resolvers:
                     self._path.read_text("utf-8"), self._own_addresses
                 )
                 self._stamp = stamp
-                log.info("resolvers", addresses=self._addresses, path=str(self._path))
+                log.info("resolvers", addresses=",".join(self._addresses), path=str(self._path))
         except OSError as error:
             if self._addresses or self._stamp is not None:
                 log.warning("no resolvers", path=str(self._path), error=str(error))

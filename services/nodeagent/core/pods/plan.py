@@ -1,7 +1,7 @@
 """The steps of a pod's plan, and the inputs that a decision depends on."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import field, fields
 from datetime import datetime
 
 from pybernetes.api.core_v1 import Pod, ResourceRequirements
@@ -62,6 +62,13 @@ Step = (
     | ReleaseNetwork
     | RemoveSandbox
 )
+
+
+def log_fields(step: Step) -> dict[str, object]:
+    """Return the name of a step, and those of its fields that are plain values."""
+    values = {each.name: getattr(step, each.name) for each in fields(step)}
+    plain = {name: value for name, value in values.items() if isinstance(value, str | int)}
+    return {"step": type(step).__name__, **plain}
 
 
 @dataclass(frozen=True, slots=True)
