@@ -19,6 +19,9 @@ SERVICES = ("store", "apiserver", "scheduler", "controller", "nodeagent", "proxy
 GENERATED = ("pybernetes/rpc/", "pybernetes/api/", "pybernetes/schema/protos/")
 CATCH_ALL_ALLOWED = {
     "pybernetes/cli/explore.py": "the command's outermost frame: exit code 1 means findings",
+    "pybernetes/testbed/cluster_worker.py": "a worker reports why its cluster failed to the pool",
+    "pybernetes/testbed/explore/failures.py": "a run that fails must not end the other plans",
+    "pybernetes/testbed/explore/run.py": "an invariant is the user's code",
     "pybernetes/cluster/forks.py": "the outermost frame of a forked process",
     "pybernetes/cluster/in_process.py": "a service's outermost frame, as a task",
     "pybernetes/component/rpc/grpcio_server.py": "the RPC boundary",
