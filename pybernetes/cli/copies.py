@@ -12,13 +12,15 @@ from contextlib import AsyncExitStack, aclosing, suppress
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import forks, networks, programs
+from pybernetes.cluster import forks, programs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations.backup import locations
 from pybernetes.operations.up import bring_up
 
 SETTLE_S = 5.0
 """How long a copy may take to route to its Ready pods. Its other work may never end."""
+DESCRIPTORS_MAX = 253
+"""The most that Linux passes in one message."""
 
 
 def start_copy(
@@ -64,7 +66,7 @@ def _create(
             gc.disable()  # as the supervisor does, which then finds its programs loaded
             for program in programs.MODULES:
                 programs.load(program)
-            descriptors = socket.recv_fds(ours, 1, len(networks.FLAGS))[1]
+            descriptors = socket.recv_fds(ours, 1, DESCRIPTORS_MAX)[1]
             response = rest.read()
     finally:
         code = forks.wait(pid)  # after Ctrl-C it removes the data directory

@@ -49,9 +49,8 @@ from .plan import (
     node_process,
     processes,
 )
-from .ports import free_port
 from .programs import MODULES
-from .spec import LOOPBACK, ClusterError, ClusterSpec, marked_nodes
+from .spec import ClusterError, ClusterSpec, marked_nodes
 
 FAST_FLAGS = {
     "store-1": "--unsafe-no-fsync",
@@ -136,17 +135,11 @@ class _Crashes:
 def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
     rootless = platforms.adapted(replace(template, privileged=False, apiserver_workers=1))
     spec, reserved = networks.choose(rootless, (), (), data_dirs.networks_last_used())
+    spec = replace(spec, ports={}, api_port=ports.free_port(claims=reserved))
+    spec = replace(spec, ports=ports.choose(spec, claims=reserved))
     for each in reserved:
         resources.enter_context(each)
-    while True:  # another process may have chosen the same port, and not be listening yet
-        spec = replace(spec, ports={}, api_port=free_port())
-        spec = replace(spec, ports=ports.choose(spec))
-        numbers = {spec.api_port, *spec.ports.values()} - {ports.KUBELET_PORT}
-        claims = [ports.claim(number, LOOPBACK) for number in numbers]
-        for claim in filter(None, claims):
-            resources.enter_context(claim)
-        if all(claims):
-            return spec
+    return spec
 
 
 def _install_certificates(spec: ClusterSpec, keys: Path) -> None:

@@ -34,36 +34,31 @@ XDIST_SHARES = 8
 """The number of port range shards; additional pytest-xdist workers reuse earlier shards."""
 
 
-def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]:
+def choose(
+    spec: ClusterSpec, listening: Collection[str] = (), claims: list[socket.socket] | None = None
+) -> dict[str, int]:
     """Return the port of every listener, by name: its previous port, or a free one.
 
     Listeners in `listening` keep their ports, and a running store stays without a metrics port.
     Stores and the Machines service always keep theirs, because peers know them. Nodes use the
-    kubelet's port if it is free on their address.
+    kubelet's port if it is free on their address. With `claims`, see `take`.
     """
     new_ports, assigned = {}, {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
         port = spec.ports.get(name, 0)
         if not port and name in listening and name.endswith(METRICS_SUFFIX):
             continue
+        if name.startswith("node-") and name not in listening and not spec.is_loopback_only:
+            if is_free(KUBELET_PORT, spec.node_ip(int(name.removeprefix("node-")))):
+                new_ports[name] = KUBELET_PORT
+                continue
+            port = 0 if port == KUBELET_PORT else port
         is_fixed = name.startswith(("store-", MACHINE)) and not name.endswith(METRICS_SUFFIX)
-        is_kept = port and (name in listening or is_fixed or is_free(port))
-        well_known = WELL_KNOWN.get(name, 0) if spec.machine else 0
-        if not is_kept:
-            port = (
-                well_known
-                if well_known and is_free(well_known, spec.api_address)
-                else free_port(assigned)
-            )
+        if not (port and (name in listening or take(port, claims) or is_fixed)):
+            well_known = WELL_KNOWN.get(name, 0) if spec.machine else 0
+            is_usual = well_known and is_free(well_known, spec.api_address)
+            port = well_known if is_usual else free_port(assigned, claims)
         new_ports[name] = port
-    for number in range(1, spec.node_slots + 1):
-        name = f"node-{number}"
-        if name in listening or spec.is_loopback_only:
-            continue
-        if is_free(KUBELET_PORT, spec.node_ip(number)):
-            new_ports[name] = KUBELET_PORT
-        elif new_ports[name] == KUBELET_PORT:
-            new_ports[name] = free_port(assigned)
     return {**spec.ports, **new_ports}
 
 
@@ -72,11 +67,11 @@ def without_store_metrics(ports: Mapping[str, int]) -> dict[str, int]:
     return {name: port for name, port in ports.items() if not name.endswith(METRICS_SUFFIX)}
 
 
-def free_port(assigned: Collection[int] = ()) -> int:
+def free_port(assigned: Collection[int] = (), claims: list[socket.socket] | None = None) -> int:
     """Return a port in PORT_RANGE that is not `assigned`, and is not in use on this machine.
 
     Successive calls return different ports, so a process can allocate several before it binds the
-    first. Raises LookupError if none is free.
+    first. With `claims`, see `take`. Raises LookupError if none is free.
     """
     for port in islice(_candidate_ports(), len(PORT_RANGE)):
         if port in assigned:
@@ -86,23 +81,25 @@ def free_port(assigned: Collection[int] = ()) -> int:
                 probe.bind(("", port))
             except OSError:
                 continue
+        if claims is None or take(port, claims):
             return port
     raise LookupError(f"all ports from {PORT_RANGE.start} to {PORT_RANGE.stop} are taken")
 
 
-def claim(port: int, host: str) -> socket.socket | None:
-    """Reserve a port until the returned socket is closed; None if it is reserved or in use.
+def take(port: int, claims: list[socket.socket] | None, host: str = "127.0.0.1") -> bool:
+    """Return whether a port is free, and with `claims`, add a socket to them that reserves it.
 
-    This keeps clusters that start at the same time from choosing the same port.
+    A cluster listens seconds after it has chosen its ports. Until that socket is closed, other
+    clusters that start meanwhile cannot take the port.
     """
-    try:
-        reservation = reserve_port(port)
-    except OSError:
-        return None
-    if is_free(port, host):
-        return reservation
-    reservation.close()
-    return None
+    if not is_free(port, host):
+        return False
+    if claims is not None:
+        try:
+            claims.append(reserve_port(port))
+        except OSError:
+            return False
+    return True
 
 
 def is_free(port: int, host: str = "127.0.0.1", *, is_udp: bool = False) -> bool:

@@ -83,7 +83,7 @@ def bring_up(
     `overrides` are the ClusterSpec fields that flags set. A newly started cluster stops when the
     process `owner` exits. `etcd_files` replace those in `ClusterSpec.etcd_pki`. `force` restarts
     services even if that loses quorum, and shrinks nodes below their pods' requests. `reserved`
-    are the reservations of its networks, if the caller has them. Raises ClusterError.
+    are the reservations of its networks and ports, if the caller has them. Raises ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
@@ -254,7 +254,7 @@ def prepare(
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Stop leftover services, choose addresses and ports, and save them in cluster.json.
 
-    Returns the spec, and the sockets that reserve its CIDRs and API port. If the cluster was not
+    Returns the spec, and the sockets that reserve its CIDRs and ports. If the cluster was not
     stopped with `down`, its settings are restored to the environment. Raises ClusterError.
     """
     progress.refuse_half_restored(spec.data_dir)
@@ -281,12 +281,11 @@ def prepare(
         spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
     else:
         sockets = [*reserved] or networks.reserve_all(spec)
-    claimed = ports.claim(spec.api_port, spec.api_address)
-    if claimed is not None:
-        sockets.append(claimed)
-    elif saved is None and "api_port" not in overrides:
-        spec = replace(spec, api_port=ports.free_port())
-    spec = replace(spec, ports=ports.choose(spec, listening))
+    if not reserved:
+        has_api_port = ports.take(spec.api_port, sockets, spec.api_address)
+        if not has_api_port and saved is None and "api_port" not in overrides:
+            spec = replace(spec, api_port=ports.free_port(claims=sockets))
+        spec = replace(spec, ports=ports.choose(spec, listening, sockets))
     if STORE_METRICS_VARIABLE in os.environ:
         spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
     preflight.check(spec, listening)

@@ -52,7 +52,7 @@ def create(
     """Write the data directory of a copy, or else leave none. Raises ClusterError, OSError.
 
     `overrides` are the ClusterSpec fields that flags set. Returns the pods that were Ready, and the
-    sockets that reserve the copy's networks.
+    sockets that reserve the copy's networks and ports.
     """
     _require_unused(directory)
     with restoring.opened(location) as file:
@@ -165,4 +165,9 @@ def _with_addresses(
     ranks = {**data_dirs.networks_last_used(), spec.pod_cidr: -1.0}
     spec, reservations = networks.choose(spec, fixed, data_dirs.cidrs_taken(), ranks)
     spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
-    return replace(spec, ports=ports.choose(spec)), reservations
+    if (
+        not ports.take(spec.api_port, reservations, spec.api_address)
+        and "api_port" not in overrides
+    ):
+        spec = replace(spec, api_port=ports.free_port(claims=reservations))
+    return replace(spec, ports=ports.choose(spec, claims=reservations)), reservations

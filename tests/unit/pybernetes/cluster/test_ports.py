@@ -1,6 +1,7 @@
 """Choosing ports that a service can bind again after a crash."""
 
 import socket
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,17 +28,34 @@ def test_a_port_in_use_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
         assert ports.free_port() == free
 
 
-def test_a_port_is_claimed_once_and_only_if_it_has_no_listener() -> None:
+@pytest.fixture
+def claims() -> Iterator[list[socket.socket]]:
+    sockets: list[socket.socket] = []
+    yield sockets
+    for each in sockets:
+        each.close()
+
+
+def test_a_port_is_claimed_once_and_only_if_it_has_no_listener(claims: list[socket.socket]) -> None:
     port = ports.free_port()
-    first = ports.claim(port, "127.0.0.1")
-    assert first is not None
-    with first:
-        assert ports.claim(port, "127.0.0.1") is None
+    assert [ports.take(port, claims), ports.take(port, claims)] == [True, False]
+    claims.pop().close()
     with socket.create_server(("127.0.0.1", port)):
-        assert ports.claim(port, "127.0.0.1") is None
-    second = ports.claim(port, "127.0.0.1")
-    assert second is not None
-    second.close()
+        assert not ports.take(port, claims)
+    assert ports.take(port, claims)
+
+
+def test_clusters_that_start_together_get_different_ports(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, claims: list[socket.socket]
+) -> None:
+    candidates = [ports.free_port() for _ in range(40)]
+    monkeypatch.setattr(ports, "_candidate_ports", lambda: iter(candidates))
+    spec = ClusterSpec(tmp_path, privileged=False, pod_cidr="127.251.0.0/16")
+    first, second = (ports.choose(spec, claims=claims) for _ in range(2))
+    assert {*first.values()} & {*second.values()} == {ports.KUBELET_PORT}
+    restarted = ports.choose(replace(spec, ports=first), claims=claims)
+    kept = {name for name in first if restarted[name] == first[name]}
+    assert kept == {"store-1", "store-1-peer", "node-1"}
 
 
 def test_a_port_is_found_even_if_all_ports_are_ephemeral(
