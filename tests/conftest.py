@@ -20,7 +20,7 @@ from pybernetes.linux.descriptors import raise_descriptor_limit
 from tests.support.requirements import SKIP_PREFIX, remedy, require
 from tests.support.suite.event_loop import new_uvloop
 
-PLUGINS = ("groups", "durations", "reruns", "image_stores")
+PLUGINS = ("groups", "durations", "reruns", "temporary_files")
 pytest_plugins = [f"tests.support.suite.{name}" for name in PLUGINS]
 
 TESTS = Path(__file__).parent

@@ -1,0 +1,67 @@
+"""Removes the temporary files of a run, also those of the processes that its tests kill.
+
+All of them are in one directory, which is $TMPDIR. It has a short path, for sockets, and tests may
+use it as any user. Only pytest's own directory stays, if a test has failed, until the next run.
+
+Each test has an image store of its own there. A cluster that several tests share keeps the store of
+the test that started it.
+"""
+
+import os
+import sys
+import tempfile
+from collections.abc import Generator
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import pytest
+
+from pybernetes.services.nodeagent.host import folders
+from pybernetes.services.nodeagent.images.location import PRIVATE, VARIABLE
+
+FOR_ALL_USERS = 0o1777
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    config = session.config
+    os.environ[VARIABLE] = PRIVATE
+    if hasattr(config, "workerinput"):  # it has inherited the directory
+        return
+    base = config._tmp_path_factory.getbasetemp()  # before $TMPDIR changes
+    directory = tempfile.tempdir = _public_directory(prefix="pyb-", dir="/tmp")
+    os.environ.update(TMPDIR=directory, KUBECACHEDIR=f"{directory}/kubectl")
+
+    def remove() -> None:
+        _remove(Path(directory))
+        if not (session.testsfailed or config.option.basetemp):
+            _remove(base)
+
+    config.add_cleanup(remove)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol() -> Generator[None, object, object]:
+    store = os.environ[VARIABLE] = _public_directory(prefix="images-")
+    try:
+        return (yield)
+    finally:
+        with suppress(OSError):  # it has layers, which a shared cluster may still use
+            os.rmdir(store)
+
+
+def _remove(directory: Path) -> None:
+    """Remove a directory unless something is mounted in it, which may be the host's files."""
+    try:
+        for each in psutil.disk_partitions(all=True):
+            if Path(each.mountpoint).is_relative_to(directory):
+                raise OSError(f"{each.mountpoint} is still mounted")
+        folders.remove(directory)
+    except OSError as error:
+        print(f"Warning: cannot remove {directory}: {error}", file=sys.stderr)
+
+
+def _public_directory(**options: str) -> str:
+    directory = tempfile.mkdtemp(**options)
+    os.chmod(directory, FOR_ALL_USERS)
+    return directory
