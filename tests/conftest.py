@@ -17,6 +17,7 @@ import pytest
 from pybernetes import own_process
 from pybernetes.component import crashes
 from pybernetes.linux.descriptors import raise_descriptor_limit
+from tests.support import forked
 from tests.support.requirements import SKIP_PREFIX, remedy, require
 from tests.support.suite.event_loop import new_uvloop
 
@@ -34,6 +35,7 @@ os.environ.pop("PYBERNETES_DATA_DIR", None)
 # Tests use grpcio and start programs in one process, which also runs many clusters.
 own_process.disable_grpc_fork_handlers()
 raise_descriptor_limit(65_536)
+forked.enable_commands()
 
 # Use the same examples in every run; `--hypothesis-profile=default` generates new ones.
 hypothesis.settings.load_profile("ci")

@@ -10,8 +10,8 @@ STALL_S = 90.0
 STALLS_MAX = 10
 """The overall timeout for a state that keeps changing, as a multiple of `stall_s`."""
 POLL_MIN_S, POLL_MAX_S = 0.005, 0.25
-REST_MAX_S = 1.0
-"""`until` rests as long as its read took, up to this: a read may start a program."""
+REST_FACTOR, REST_MAX_S = 3, 1.0
+"""`until` rests so many times as long as its read took, up to this: a read may start a program."""
 TRUTHY: Any = object()
 
 
@@ -55,7 +55,7 @@ def until(
                 return value
         except ignoring as error:
             value = error
-        rest_s = min(time.monotonic() - started_s, REST_MAX_S)
+        rest_s = min(REST_FACTOR * (time.monotonic() - started_s), REST_MAX_S)
         time.sleep(max(rest_s, progress.next_poll_s(value, expected, what)))
 
 
