@@ -1,11 +1,14 @@
 """Starts Pybernetes programs as forks of a process that has preloaded them.
 
-A cold start of a store or an API server costs almost a second of CPU, which adds up in tests that
-restart them. So each test process has one fork server that imports them once. A started program is
-an ordinary process: it can be killed, paused and waited for.
+Imports are half of the CPU time of `pybernetes up`, and most of that of other commands and of a
+store's start. So each test process has one fork server that imports everything once. A started
+program is an ordinary process: it can be killed, paused and waited for.
+
+Shell scripts, `subprocess` and the pytest plugin still start `pybernetes` as a user does.
 """
 
 import atexit
+import ctypes
 import gc
 import json
 import os
@@ -14,44 +17,87 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial
+from importlib import import_module
 from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, Any
 
-from pybernetes import transport
+import psutil
+
+from pybernetes import own_process
 from pybernetes.cluster import forks, programs
-from pybernetes.component.rpc import transports
 
-PRELOADED = ("pybernetes-store", "pybernetes-apiserver")
-MESSAGE_BYTES_MAX = 1 << 16
+PYBERNETES = Path(sys.executable).with_name("pybernetes")
+PRELOADED = (
+    "importlib.metadata",
+    "jwt",
+    "pybernetes.cli.why.report",
+    "pybernetes.cluster.host_network",
+    "pybernetes.cluster.pki.issuer",
+    "pybernetes.cluster.supervisor",
+    "pybernetes.operations.backup.copying",
+    "pybernetes.operations.doctor.packages",
+    "pybernetes.operations.machines.agent",
+    "pybernetes.operations.machines.join",
+    "pybernetes.operations.rotation.procedure",
+)
+"""Modules that commands and services import late."""
+READ_AT_START = ("COVERAGE_", "GRPC_", "LD_", "PYTHON")
+"""The prefixes of the variables that a fork cannot change."""
+THIS_THREAD = Path("/proc/thread-self")
+NAMESPACES = ("ipc", "mnt", "net", "pid", "uts")
+STREAMS = 3
+MESSAGE_BYTES_MAX = 1 << 17
+TITLE_BYTES_MAX = 1 << 14
+PR_SET_DUMPABLE = 4
+
+runs_commands = False
+"""Only pytest sets it: benchmarks measure the time and memory of real starts."""
 
 
 class Forked:
     """A forked program, with the subset of the Popen interface that tests need."""
 
-    def __init__(self, program: str, flags: Sequence[str], log: Path) -> None:
-        """Start the program in the current directory, appending its output to `log`."""
+    def __init__(
+        self,
+        program: str,
+        flags: Sequence[str],
+        output: Path | Sequence[IO[str]],
+        env: Mapping[str, str] | None = None,
+        like: Path = THIS_THREAD,
+    ) -> None:
+        """Start a service that appends to a log, or `pybernetes` with three standard streams.
+
+        It gets the namespaces, user and working directory of `like`, a directory in /proc.
+        """
+        user = like.stat()
         request = {
-            "program": program,
-            "flags": [*flags],
-            "log": str(log),
-            "directory": str(Path.cwd()),
-            "transport": transports.chosen_pair(),
+            "argv": [program, *flags],
+            "log": str(output) if isinstance(output, Path) else "",
+            "env": dict(os.environ if env is None else env),
+            "user": (user.st_uid, user.st_gid),
         }
         self.returncode: int | None = None
-        self._connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._connection.connect(_address(_server().pid))
-        self._connection.send(json.dumps(request).encode())
+        self._connection, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        with theirs, ExitStack() as stack:
+            descriptors = [theirs.fileno()]
+            for name in ("cwd", *(f"ns/{each}" for each in NAMESPACES)):
+                descriptors.append(os.open(like / name, os.O_RDONLY))
+                stack.callback(os.close, descriptors[-1])
+            descriptors += [] if isinstance(output, Path) else [each.fileno() for each in output]
+            socket.send_fds(_server(), [json.dumps(request).encode()], descriptors)
         self.pid = int(self._connection.recv(MESSAGE_BYTES_MAX))
 
     def poll(self) -> int | None:
         """Return the exit code or the negated signal number, or None while the program runs."""
-        return self._exit_code_within(0)
+        return self.exit_code_within(0)
 
     def wait(self, timeout: float | None = None) -> int:
         """Wait for the program to exit; return as `poll`. Raises subprocess.TimeoutExpired."""
-        code = self._exit_code_within(timeout)
+        code = self.exit_code_within(timeout)
         if code is None:
             raise subprocess.TimeoutExpired(str(self.pid), timeout or 0)
         return code
@@ -71,75 +117,154 @@ class Forked:
         """Send SIGTERM."""
         self.send_signal(signal.SIGTERM)
 
-    def _exit_code_within(self, timeout_s: float | None) -> int | None:
+    def exit_code_within(self, timeout_s: float | None) -> int | None:
+        """Like `poll`, after waiting for at most this long."""
         if self.returncode is None and select.select([self._connection], [], [], timeout_s)[0]:
             self.returncode = int(self._connection.recv(MESSAGE_BYTES_MAX))
             self._connection.close()
         return self.returncode
 
 
+def _read_at_start(env: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in env.items() if name.startswith(READ_AT_START)}
+
+
+def can_run(program: object, env: Mapping[str, str] | None = None) -> bool:
+    """Return whether `run` does what executing this program would do."""
+    return (
+        runs_commands
+        and str(program) == str(PYBERNETES)
+        and _read_at_start(os.environ if env is None else env) == _read_at_start(_environment())
+    )
+
+
+@contextmanager
+def model(
+    prefix: Sequence[str], env: Mapping[str, str] | None
+) -> Iterator[tuple[Path, Mapping[str, str] | None]]:
+    """Yield the `like` and `env` of a command that follows `prefix`.
+
+    The prefix may change only NAMESPACES, the user, the working directory and the environment.
+    """
+    if not prefix:
+        yield THIS_THREAD, env
+        return
+    pipe = subprocess.PIPE
+    with subprocess.Popen((*prefix, "cat"), stdin=pipe, stdout=pipe, bufsize=0, env=env) as cat:
+        assert cat.stdin is not None
+        assert cat.stdout is not None
+        cat.stdin.write(b"\n")
+        assert cat.stdout.readline(), f"{prefix} has failed"
+        yield Path(f"/proc/{cat.pid}"), psutil.Process(cat.pid).environ()
+
+
+def run(
+    arguments: Sequence[str | Path],
+    *,
+    stdin: str | None = None,
+    env: Mapping[str, str] | None = None,
+    timeout_s: float,
+    like: Path = THIS_THREAD,
+) -> "subprocess.CompletedProcess[str]":
+    """Run `pybernetes`, and capture its output. Raises AssertionError on timeout."""
+    with ExitStack() as stack:
+        source, *outputs = (stack.enter_context(TemporaryFile("a+")) for _ in range(STREAMS))
+        source.write(stdin or "")
+        source.seek(0)
+        process = Forked(str(PYBERNETES), [*map(str, arguments)], (source, *outputs), env, like)
+        try:
+            has_ended = process.exit_code_within(timeout_s) is not None
+        finally:
+            process.kill()
+            code = process.wait()
+        for each in outputs:
+            each.seek(0)
+        out, errors = (each.read() for each in outputs)
+    assert has_ended, f"pybernetes {arguments} timed out:\n{out}{errors}"
+    return subprocess.CompletedProcess([PYBERNETES, *arguments], code, out, errors)
+
+
+def enable_commands() -> None:
+    """Let `can_run` be true. Call it before any test changes the environment."""
+    global runs_commands
+    runs_commands = sys.platform == "linux"
+    _environment()
+
+
 @cache
-def _server() -> "subprocess.Popen[bytes]":
-    """Return the fork server, which exits with this process."""
-    command = (sys.executable, "-m", __name__)
-    server = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    assert server.stdin is not None
-    assert server.stdout is not None
-    atexit.register(server.stdout.close)
+def _environment() -> dict[str, str]:
+    """Return the fork server's environment, whose memory a process title overwrites."""
+    return {**os.environ, "PADDING": " " * TITLE_BYTES_MAX}
+
+
+@cache
+def _server() -> socket.socket:
+    """Return the connection to the fork server, which exits with this process."""
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with theirs:
+        command, env = (sys.executable, "-m", __name__), _environment()
+        server = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, env=env)
     atexit.register(server.wait)
-    atexit.register(server.stdin.close)
-    assert server.stdout.readline(), "the process that forks did not start"
-    return server
-
-
-def _address(pid: int) -> str:
-    """Return the abstract socket address of a fork server."""
-    return f"\0pybernetes-forks-{pid}"
+    atexit.register(ours.close)
+    return ours
 
 
 def _serve() -> None:
     """Fork a program for each request, until stdin closes."""
-    for program in PRELOADED:
-        programs.load(program)
-    if transports.chosen_pair() is transports.Pair.H2:
-        transport.load()
+    own_process.claim()
+    gc.disable()
+    import_module("pybernetes.cluster.preload").load(programs.MODULES)
+    import_module("pybernetes.cli.main").build_parser()
+    for name in PRELOADED:
+        import_module(name)
     gc.freeze()
+    gc.enable()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the monitor processes automatically
-    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
-        listener.bind(_address(os.getpid()))
-        listener.listen()
-        sys.stdout.write("ready\n")
-        sys.stdout.flush()
-        while sys.stdin not in select.select([listener, sys.stdin], [], [])[0]:
-            connection, _ = listener.accept()
-            with connection:
-                forks.fork(partial(_monitor, connection, listener))
+    requests = socket.socket(fileno=sys.stdin.fileno())
+    while True:
+        message, descriptors, *_ = socket.recv_fds(requests, MESSAGE_BYTES_MAX, 16)
+        if not message:
+            return
+        forks.fork(partial(_monitor, json.loads(message), descriptors))
+        for each in descriptors:
+            os.close(each)
 
 
-def _monitor(connection: socket.socket, listener: socket.socket) -> int:
+def _monitor(request: dict[str, Any], descriptors: list[int]) -> int:
     """Start one program and report its pid and exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    listener.close()
-    request = json.loads(connection.recv(MESSAGE_BYTES_MAX))
+    connection, directory, *rest = descriptors
+    namespaces, streams = rest[: len(NAMESPACES)], rest[len(NAMESPACES) :]
+    libc = ctypes.CDLL(None, use_errno=True)
+    own = [os.stat(f"/proc/self/ns/{name}") for name in NAMESPACES]
+    for namespace, current in zip(namespaces, own, strict=True):
+        if not os.path.samestat(os.fstat(namespace), current) and libc.setns(namespace, 0):
+            raise OSError(ctypes.get_errno(), "setns")
+    os.fchdir(directory)
+    for number, each in enumerate(streams):
+        os.dup2(each, number)
+    for each in (directory, *rest):
+        os.close(each)
 
-    def run() -> int:
-        connection.close()
-        os.environ[transports.VARIABLE] = request["transport"]
-        return programs.run(
-            request["program"],
-            request["program"],
-            request["flags"],
-            Path(request["directory"]),
-            Path(request["log"]),
-        )
+    def main() -> int:
+        os.close(connection)
+        uid, gid = request["user"]
+        if uid != os.geteuid():
+            os.setgroups([])
+            os.setgid(gid)
+            os.setuid(uid)
+            libc.prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)  # as exec does; it then owns /proc/self
+        os.environ.clear()
+        os.environ.update(request["env"])
+        program, *flags = sys.argv = request["argv"]
+        if not request["log"]:
+            return int(import_module("pybernetes.__main__").main())
+        return programs.run(program, program, flags, Path.cwd(), Path(request["log"]))
 
-    pid = forks.fork(run)
-    connection.send(str(pid).encode())
-    code = forks.wait(pid)
-    try:
-        connection.send(str(code).encode())
-    except BrokenPipeError:
-        return 0  # the requesting process has exited
+    pid = forks.fork(main)
+    with suppress(BrokenPipeError):  # the requesting process has exited
+        os.write(connection, str(pid).encode())
+        os.write(connection, str(forks.wait(pid)).encode())
     return 0
 
 

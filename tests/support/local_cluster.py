@@ -5,7 +5,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import field
@@ -21,7 +20,9 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.pytest.clusters import DEFAULT_RUNTIME
 from pybernetes.testing.ports import free_port
 
-PYBERNETES = Path(sys.executable).with_name("pybernetes")
+from . import forked
+from .forked import PYBERNETES
+
 COMMAND_TIMEOUT_S = 120
 
 
@@ -189,22 +190,31 @@ class Lines:
         raise AssertionError(f"the command ended before the wanted line; output: {lines}")
 
 
-def run(
+def attempt(
     *command: str | Path,
     stdin: str | None = None,
     env: dict[str, str] | None = None,
     timeout_s: float = COMMAND_TIMEOUT_S,
-) -> str:
-    """Run a command and return its stdout. Raises AssertionError with its output on failure."""
-    result = subprocess.run(
-        command,
-        input=stdin,
-        capture_output=True,
-        text=True,
-        env=env,
-        timeout=timeout_s,
-        check=False,
-    )
+    prefix: Sequence[str] = (),
+) -> "subprocess.CompletedProcess[str]":
+    """Run a command, and capture its output. For `prefix`, see `forked.model`."""
+    if not forked.can_run(command[0], env):
+        return subprocess.run(
+            (*prefix, *command),
+            input=stdin,
+            capture_output=True,
+            text=True,
+            env=env,
+            timeout=timeout_s,
+            check=False,
+        )
+    with forked.model(prefix, env) as (like, variables):
+        return forked.run(command[1:], stdin=stdin, env=variables, timeout_s=timeout_s, like=like)
+
+
+def run(*command: str | Path, **options: Any) -> str:
+    """Like `attempt`, but return stdout. Raises AssertionError with the output on failure."""
+    result = attempt(*command, **options)
     words = " ".join(map(str, command))
     assert result.returncode == 0, (
         f"{words}: exit {result.returncode}\n{result.stdout}{result.stderr}"
@@ -214,14 +224,7 @@ def run(
 
 def failing(*arguments: str, env: dict[str, str] | None = None) -> str:
     """Run a command of `pybernetes` that must fail without a traceback; return its output."""
-    result = subprocess.run(
-        [PYBERNETES, *arguments],
-        capture_output=True,
-        text=True,
-        env=env,
-        timeout=COMMAND_TIMEOUT_S,
-        check=False,
-    )
+    result = attempt(PYBERNETES, *arguments, env=env)
     output = result.stdout + result.stderr
     assert result.returncode == 1, output
     assert "Traceback" not in output, output

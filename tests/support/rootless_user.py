@@ -70,7 +70,7 @@ class RootlessUser:
 
     def run(self, *arguments: str | Path) -> str:
         """Run `pybernetes`."""
-        return run(*self.prefix, self.program, *arguments)
+        return run(self.program, *arguments, prefix=self.prefix)
 
     def up(self, *flags: str) -> str:
         """Start the cluster, which stops with this process."""

@@ -15,13 +15,7 @@ import pytest
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError, save
 from pybernetes.operations.up import bring_up
-from tests.support.local_cluster import (
-    PYBERNETES,
-    LocalCluster,
-    failing,
-    run,
-    running,
-)
+from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
 from tests.support.traces import interfaces, traces
 
 IDLE_MIB_MAX = 170 if sys.version_info < (3, 12) else 215
@@ -128,9 +122,13 @@ def test_a_running_cluster_accepts_only_node_count_changes(
 
 
 def test_an_idle_cluster_uses_little_memory(tmp_path: Path) -> None:
-    with running(LocalCluster(tmp_path / "cluster")) as cluster:
+    cluster = LocalCluster(tmp_path / "cluster")
+    try:
+        subprocess.run(cluster.up_command, check=True)  # a fork would share the fork server's pages
         memory = cluster.memory_mib()
-        assert sum(memory.values()) < IDLE_MIB_MAX, memory
+    finally:
+        cluster.down()
+    assert sum(memory.values()) < IDLE_MIB_MAX, memory
 
 
 def test_a_killed_service_restarts_before_its_clients_time_out(tmp_path: Path) -> None:
@@ -189,7 +187,7 @@ def test_several_named_clusters_run_concurrently(tmp_path: Path) -> None:
         assert run(PYBERNETES, "status", "--name=ci-7", env=home).count("ready") == 6
     finally:
         for name in names:
-            subprocess.run([PYBERNETES, "down", "--purge", f"--name={name}"], env=home, check=False)
+            attempt(PYBERNETES, "down", "--purge", f"--name={name}", env=home)
     assert not (tmp_path / "home").exists()
 
 

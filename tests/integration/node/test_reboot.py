@@ -54,7 +54,7 @@ class Cluster:
         self._flags, self._prefix = flags, prefix
 
     def run(self, *arguments):
-        run(*self._prefix, PYBERNETES, *arguments, f"--data-dir={self.local.data_dir}")
+        run(PYBERNETES, *arguments, f"--data-dir={self.local.data_dir}", prefix=self._prefix)
 
     def up(self):
         self.run("up", *self._flags, f"--owner={os.getpid()}")

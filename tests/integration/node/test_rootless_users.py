@@ -3,7 +3,6 @@
 import ipaddress
 import os
 import signal
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -18,6 +17,7 @@ from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 from tests.support.image_layers import Entry, archive, busybox, folder, layer, link
 from tests.support.image_layers import image as registry_image
 from tests.support.image_registry import ImageRegistry
+from tests.support.local_cluster import attempt
 from tests.support.rootless_user import FIRST_ID, ID_COUNT, NOBODY, RootlessUser, rootless_user
 from tests.support.waiting import until
 
@@ -69,8 +69,7 @@ def output(pyb: Pyb, manifest: Any, phase: str = "Succeeded") -> list[str]:
 
 def said(user: RootlessUser, *arguments: str) -> str:
     """Return the output of a command that finds problems, without its line breaks."""
-    command = (*user.prefix, user.program, *arguments)
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    result = attempt(user.program, *arguments, prefix=user.prefix)
     text = (result.stdout + result.stderr).replace(str(user.program), "pybernetes")  # off the PATH
     return " ".join(text.split())
 
