@@ -8,6 +8,7 @@ import ctypes
 import hashlib
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -20,6 +21,7 @@ from typing import Any, ParamSpec, TypeVar
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.services.nodeagent.cgroups import leftovers
 from pybernetes.services.nodeagent.cgroups.hierarchy import find
+from tests.support import forked
 
 from .namespaces import COMMAND_TIMEOUT_S, entered, output_of, run_in
 from .router import INTERFACE, Port, Router
@@ -91,6 +93,13 @@ class Machine:
         timeout_s: float = COMMAND_TIMEOUT_S,
     ) -> "subprocess.CompletedProcess[str]":
         """Run a command that may fail. Raises AssertionError on timeout."""
+        variables = self._environment(env or {})
+        if forked.can_run(shutil.which(command[0], path=variables["PATH"]), variables):
+            assert self.is_on, f"{self.name} is powered off"
+            init = Path(f"/proc/{self._init_pid}")
+            return forked.run(
+                command[1:], stdin=stdin, env=variables, timeout_s=timeout_s, like=init
+            )
         pipe = subprocess.PIPE
         with self.start(*command, env=env, stdin=pipe, stdout=pipe, stderr=pipe) as process:
             try:
