@@ -25,8 +25,6 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any
 
-import psutil
-
 from pybernetes import own_process
 from pybernetes.cluster import forks, programs
 
@@ -155,7 +153,9 @@ def model(
         assert cat.stdout is not None
         cat.stdin.write(b"\n")
         assert cat.stdout.readline(), f"{prefix} has failed"
-        yield Path(f"/proc/{cat.pid}"), psutil.Process(cat.pid).environ()
+        like = Path(f"/proc/{cat.pid}")
+        variables = os.fsdecode((like / "environ").read_bytes()).split("\0")[:-1]
+        yield like, dict(each.split("=", 1) for each in variables)
 
 
 def run(

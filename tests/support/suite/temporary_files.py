@@ -14,13 +14,13 @@ from collections.abc import Generator
 from contextlib import suppress
 from pathlib import Path
 
-import psutil
 import pytest
 
 from pybernetes.services.nodeagent.host import folders
 from pybernetes.services.nodeagent.images.location import PRIVATE, VARIABLE
 
 FOR_ALL_USERS = 0o1777
+MOUNTS = Path("/proc/self/mounts")
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -53,9 +53,8 @@ def pytest_runtest_protocol() -> Generator[None, object, object]:
 def _remove(directory: Path) -> None:
     """Remove a directory unless something is mounted in it, which may be the host's files."""
     try:
-        for each in psutil.disk_partitions(all=True):
-            if Path(each.mountpoint).is_relative_to(directory):
-                raise OSError(f"{each.mountpoint} is still mounted")
+        if MOUNTS.exists() and f" {directory}/" in MOUNTS.read_text():
+            raise OSError("something is still mounted in it")
         folders.remove(directory)
     except OSError as error:
         print(f"Warning: cannot remove {directory}: {error}", file=sys.stderr)
