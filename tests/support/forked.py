@@ -37,9 +37,14 @@ PRELOADED = (
     "pybernetes.cluster.pki.issuer",
     "pybernetes.cluster.supervisor",
     "pybernetes.operations.backup.copying",
+    "pybernetes.operations.backup.saving",
     "pybernetes.operations.doctor.packages",
     "pybernetes.operations.machines.agent",
     "pybernetes.operations.machines.join",
+    "pybernetes.operations.machines.leave",
+    "pybernetes.operations.machines.listing",
+    "pybernetes.operations.machines.server",
+    "pybernetes.operations.machines.worker_certificates",
     "pybernetes.operations.rotation.procedure",
 )
 """Modules that commands and services import late."""
