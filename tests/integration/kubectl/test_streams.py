@@ -94,7 +94,8 @@ def test_exec_returns_stdout_stderr_and_the_exit_code(
     cluster: LocalCluster, env: dict[str, str]
 ) -> None:
     script = "echo out; echo err >&2; exit 3"
-    code, out, err = kubectl(cluster, "exec", "echo", "--", "sh", "-c", script, env=env)
+    target = ("echo", "--container=echo")  # other tests add debug containers
+    code, out, err = kubectl(cluster, "exec", *target, "--", "sh", "-c", script, env=env)
     assert (code, out) == (3, b"out\n")
     assert err == "err\ncommand terminated with exit code 3\n"
 

@@ -84,10 +84,8 @@ class Rootless:
         """Run `pybernetes` as the unprivileged user."""
         environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
         environment["PYBERNETES_PROXY_RESOLV_CONF"] = os.devnull  # no query leaves the machine
-        data_dir_flag = f"--data-dir={self.home / 'data'}"
-        return run(
-            *as_non_root(), *self.wrapper, PYBERNETES, *arguments, data_dir_flag, env=environment
-        )
+        command = (*self.wrapper, PYBERNETES, *arguments, f"--data-dir={self.home / 'data'}")
+        return run(*command, env=environment, prefix=as_non_root())
 
     @property
     def spec(self) -> ClusterSpec:
@@ -146,7 +144,8 @@ def get(address: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
+def rootless(request: pytest.FixtureRequest, pyb_factory: Clusters) -> Iterator[Rootless]:
+    """The quick test has its own cluster and networks: it may run during or after the rest."""
     for check in (("unshare", "--map-root-user", "--net", "true"), ("test", "-r", __file__)):
         if subprocess.run([*as_non_root(), *check], check=False).returncode != 0:
             pytest.skip("the non-root user cannot create namespaces or read the tests")
@@ -154,7 +153,7 @@ def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
         if os.getuid() == 0:
             os.chown(home, NOBODY, NOBODY)
         environment = Rootless(Path(home))
-        rootless_user.create(environment.home / "data", 82)
+        rootless_user.create(environment.home / "data", getattr(request, "param", 82))
         flags = ("--rootless-network=isolated", "--images=never")
         environment.run("up", *flags, f"--owner={os.getpid()}")
         try:
@@ -168,6 +167,7 @@ def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
 
 
 @pytest.mark.quick
+@pytest.mark.parametrize("rootless", [84], indirect=True, ids=["own cluster"])
 def test_pods_reach_the_api_server_services_and_each_other(rootless: Rootless) -> None:
     rootless.assert_pods_are_connected()
 
