@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import subprocess
+import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import field
@@ -96,7 +97,12 @@ class LocalCluster:
     @property
     def environment(self) -> dict[str, str]:
         """Environment in which kubectl finds this cluster."""
-        return {**os.environ, "KUBECONFIG": str(self.kubeconfig), "KUBECTL_COMMAND_HEADERS": "0"}
+        return {
+            **os.environ,
+            "KUBECONFIG": str(self.kubeconfig),
+            "KUBECTL_COMMAND_HEADERS": "0",
+            "KUBECACHEDIR": f"{tempfile.gettempdir()}/kubectl-{os.geteuid()}",
+        }
 
     @property
     def spec(self) -> ClusterSpec:

@@ -29,8 +29,9 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     if hasattr(config, "workerinput"):  # it has inherited the directory
         return
     base = config._tmp_path_factory.getbasetemp()  # before $TMPDIR changes
-    directory = tempfile.tempdir = _public_directory(prefix="pyb-", dir="/tmp")
-    os.environ.update(TMPDIR=directory, KUBECACHEDIR=f"{directory}/kubectl")
+    directory = os.environ["TMPDIR"] = tempfile.tempdir = _public_directory(
+        prefix="pyb-", dir="/tmp"
+    )
 
     def remove() -> None:
         _remove(Path(directory))
