@@ -28,7 +28,8 @@ SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc/alternatives", "/etc/
 def inner_pytest(suite: Path) -> tuple[str, ...]:
     """Return the command that runs a file of tests as a user's own suite."""
     options = ("--noconftest", "--config-file=/dev/null", f"--rootdir={suite.parent}")
-    return (sys.executable, "-m", "pytest", *options, "-pno:cacheprovider", "-qx", str(suite))
+    plugins = ("--disable-plugin-autoload", "-ppybernetes.pytest.plugin", "-pno:cacheprovider")
+    return (sys.executable, "-m", "pytest", *options, *plugins, "-qx", str(suite))
 
 
 def in_docker(*command: str | Path, options: tuple[str, ...], timeout_s: float) -> str:

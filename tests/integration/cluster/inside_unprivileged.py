@@ -36,18 +36,27 @@ spec:
   replicas: 2
   podManagementPolicy: Parallel
   selector: {matchLabels: {app: site}}
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
   template:
     metadata: {labels: {app: site}}
     spec:
-      terminationGracePeriodSeconds: 5
-      volumes: [{name: page, configMap: {name: page}}]
+      terminationGracePeriodSeconds: 0
+      volumes:
+      - {name: page, configMap: {name: page}}
+      - {name: password, secret: {secretName: password}}
       containers:
       - name: site
         image: traefik/whoami
         imagePullPolicy: Never
-        volumeMounts: [{name: page, mountPath: /www}]
+        volumeMounts:
+        - {name: page, mountPath: /www}
+        - {name: data, mountPath: /data}
+        - {name: password, mountPath: /password}
         readinessProbe: {httpGet: {port: 80}, periodSeconds: 1, timeoutSeconds: 30}
----
+"""
+DATABASE = """
 apiVersion: v1
 kind: Service
 metadata: {name: db}
@@ -64,12 +73,11 @@ spec:
   template:
     metadata: {labels: {app: db}}
     spec:
-      volumes: [{name: password, secret: {secretName: password}}]
       containers:
       - name: db
         image: postgres
         env: [{name: PGDATA, value: /data/pg}, {name: PGUSER, value: postgres}]
-        volumeMounts: [{name: data, mountPath: /data}, {name: password, mountPath: /password}]
+        volumeMounts: [{name: data, mountPath: /data}]
         readinessProbe:
           exec: {command: [pg_isready, -h, 127.0.0.1]}
           periodSeconds: 2
@@ -83,7 +91,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory):
     image = tmp_path_factory.mktemp("image") / "whoami.tar"
     lower = layer(*map(Entry, ("files/gone", "files/kept", "www/gone")))
     marks = map(Entry, ("files/.wh.gone", "www/.wh..wh..opq"))
-    upper = layer(*marks, Entry("www/index.html", b"from the image"))
+    users = Entry("etc/passwd", b"root:x:0:0::/:/bin/sh\napp:x:101:101::/:/bin/sh\n")
+    upper = layer(*marks, users, Entry("www/index.html", b"from the image"))
     server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
     image.write_bytes(archive("traefik/whoami:latest", busybox(), lower, upper, Cmd=server))
     up, *middle, down = (x.command for x in steps((ROOT / "README.md").read_text(), "quick start"))
@@ -105,52 +114,56 @@ def test_doctor_is_content(cluster: LocalCluster) -> None:
 
 
 @pytest.fixture(scope="module")
-def pyb(cluster, pyb_factory, tmp_path_factory):
+def pyb(cluster, pyb_factory):
     """The namespace with WORKLOADS."""
-    (image := tmp_path_factory.mktemp("image") / "db.tar").write_bytes(debian_images.postgres())
-    run(PYBERNETES, "load", image, timeout_s=WAIT_S)
     pyb = pyb_factory.existing(cluster.data_dir / "kubeconfig").in_namespace("default")
     pyb.apply(WORKLOADS)
-    wait_for_pods(pyb)
+    wait_for_pods(pyb, "site-0", "site-1")
     return pyb
 
 
-def wait_for_pods(pyb) -> None:
+def wait_for_pods(pyb, *names: str) -> None:
     pyb.settle(WAIT_S)
-    for name in ("site-0", "site-1", "db-0"):
+    for name in names:
         pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
     pyb.settle(WAIT_S)
 
 
-def sql(pyb, host: str, query: str) -> str:
-    return pyb.exec("db-0", "psql", "-h", host, "-Atc", query).strip()
-
-
-def test_pods_have_their_volumes_names_and_ports(pyb) -> None:
-    assert sql(pyb, "db", "select 1") == "1"
-    assert pyb.exec("db-0", "wget", "-qO-", "site.default.svc") == "from a ConfigMap"
-    assert pyb.exec("db-0", "cat", "/password/text") == "from a Secret"
-    account = "/var/run/secrets/kubernetes.io/serviceaccount"
-    assert pyb.exec("db-0", "cat", f"{account}/namespace") == "default"
+def test_pods_have_their_volumes_users_names_and_ports(pyb) -> None:
+    script = """
+        busybox wget -qO- site.default.svc; echo
+        cat /password/text; echo
+        cat /var/run/secrets/kubernetes.io/serviceaccount/namespace; echo
+        busybox chown app /data; busybox su app -c '/bin/id -u >/data/user'; cat /data/user
+    """
+    lines = pyb.exec("site-0", "/bin/sh", "-ec", f"PATH=/bin; {script}").splitlines()
+    assert lines == ["from a ConfigMap", "from a Secret", "default", "101"]
     listing = pyb.kubectl("exec", "deployment/web", "--", "ls", "-A", "/files", "/www")
     assert listing.split() == ["/files:", "kept", "/www:", "index.html"]
-    assert "ready to accept connections" in pyb.logs("db-0")
     reasons = {each["reason"] for each in pyb.list("events")}
     assert reasons & {"NotIsolated", "FailedListen"} == {"NotIsolated"}
 
 
-def test_pods_and_their_data_survive_restarts(cluster, pyb) -> None:
-    sql(pyb, "db", "create table notes as select 'kept' as text")
-    started = sql(pyb, "/var/run/postgresql", "select pg_postmaster_start_time()")
+def test_postgresql_and_its_data_survive_restarts(cluster, pyb, tmp_path) -> None:
+    def sql(host: str, query: str) -> str:
+        return pyb.exec("db-0", "psql", "-h", host, "-Atc", query).strip()
+
+    (image := tmp_path / "db.tar").write_bytes(debian_images.postgres())
+    run(PYBERNETES, "load", image, timeout_s=WAIT_S)
+    pyb.apply(DATABASE)
+    wait_for_pods(pyb, "db-0")
+    assert "ready to accept connections" in pyb.logs("db-0")
+    sql("db", "create table notes as select 'kept' as text")
+    started = sql("/var/run/postgresql", "select pg_postmaster_start_time()")
     cluster.kill("node-1", signal.SIGKILL)
     run(PYBERNETES, "up", timeout_s=WAIT_S)
-    assert sql(pyb, "127.0.0.1", "select pg_postmaster_start_time()") == started
+    assert sql("127.0.0.1", "select pg_postmaster_start_time()") == started
 
     run(PYBERNETES, "down", timeout_s=WAIT_S)
     run(PYBERNETES, "up", timeout_s=WAIT_S)
-    wait_for_pods(pyb)
+    wait_for_pods(pyb, "site-0", "site-1", "db-0")
     assert "was shut down at" in pyb.logs("db-0")
-    assert sql(pyb, "db", "select text from notes") == "kept"
+    assert sql("db", "select text from notes") == "kept"
 
 
 def test_a_pod_on_the_hosts_files_has_its_volume(pyb_factory) -> None:

@@ -15,14 +15,12 @@ pytestmark = [pytest.mark.needs("runsc", "kubectl"), pytest.mark.timeout(TIMEOUT
     ("suite", "as_root", "count"),
     [
         ("inside_gvisor.py", False, 3),
-        pytest.param(
-            "inside_unprivileged.py", True, 2, marks=pytest.mark.needs("postgres", "curl")
-        ),
+        pytest.param("inside_unprivileged.py", True, 2, marks=pytest.mark.needs("curl")),
     ],
     ids=["a user, on the host's files", "root, on images"],
 )
 def test_a_users_suite_passes(suite: str, as_root: bool, count: int) -> None:
-    selection = "not survive and not hosts_files"  # the other suite has restarts and such pods
+    selection = "not postgresql and not hosts_files"  # the other suite has restarts and such pods
     command = (*inner_pytest(Path(__file__).with_name(suite)), "-k", selection)
     output = in_gvisor(*command, as_root=as_root, timeout_s=TIMEOUT_S)
     assert output.splitlines()[-1].startswith(f"{count} passed")

@@ -67,15 +67,17 @@ def status(found):
 @pytest.mark.needs("docker", "kubectl", "postgres", "curl")
 @pytest.mark.timeout(630)
 @pytest.mark.parametrize(
-    "options",
-    [(), ("--user=65534:65534", "--sysctl=net.ipv4.ip_unprivileged_port_start=1024")],
+    ("options", "selection", "count"),
+    [
+        ((), "not postgresql", 3),
+        (("--user=65534:65534", "--sysctl=net.ipv4.ip_unprivileged_port_start=1024"), "", 4),
+    ],
     ids=["root", "user without privileged ports"],
 )
-def test_the_quick_start_and_workloads_run_in_a_default_docker_container(options):
-    command = inner_pytest(Path(__file__).with_name("inside_unprivileged.py"))
-    assert (
-        in_docker(*command, options=options, timeout_s=600).splitlines()[-1].startswith("4 passed")
-    )
+def test_the_quick_start_and_workloads_run_in_a_default_docker_container(options, selection, count):
+    command = (*inner_pytest(Path(__file__).with_name("inside_unprivileged.py")), "-k", selection)
+    output = in_docker(*command, options=options, timeout_s=600)
+    assert output.splitlines()[-1].startswith(f"{count} passed")
 
 
 @pytest.mark.needs("libseccomp")
