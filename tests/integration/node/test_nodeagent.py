@@ -4,7 +4,6 @@ import asyncio
 import json
 import resource
 import signal
-import sys
 import uuid
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -24,6 +23,7 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.testing.ports import free_port
 from tests.support.builders import pod_tree
+from tests.support.forked import Forked
 from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
 from tests.support.one_node import leaked_resources
@@ -31,9 +31,8 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("root")
 
-PROGRAM = Path(sys.executable).with_name("pybernetes-nodeagent")
 NODE_IP = "10.81.1.1"
-ADDRESSES = 61
+ADDRESSES = 29
 """The number of pod IPs in the node's pod CIDR."""
 CALL_S = 10.0
 
@@ -55,7 +54,7 @@ class Agent:
             "--runtime=process",
             "--images=never",
             f"--node-ip={NODE_IP}",
-            "--pod-cidr=10.81.1.0/26",
+            "--pod-cidr=10.81.1.0/27",
             "--cluster-cidr=10.81.0.0/16",
             "--service-cidr=10.80.0.0/16",
             "--dns-address=10.80.0.10",
@@ -63,13 +62,11 @@ class Agent:
             f"--listen={self.target}",
             "--heartbeat-s=0.5",
         )
-        self._process: asyncio.subprocess.Process | None = None
+        self._process: Forked | None = None
 
-    async def start(self, *more: str) -> asyncio.subprocess.Process:
-        with (self._directory / "agent.log").open("ab") as output:
-            self._process = await asyncio.create_subprocess_exec(
-                PROGRAM, *self._flags, *more, stdout=output, stderr=output
-            )
+    def start(self, *more: str) -> Forked:
+        log = self._directory / "agent.log"
+        self._process = Forked("pybernetes-nodeagent", (*self._flags, *more), log)
         return self._process
 
     @property
@@ -79,7 +76,7 @@ class Agent:
     async def restart(self) -> None:
         """Start the agent again and wait until it renews its Lease."""
         before = self.renew_time()
-        await self.start()
+        self.start()
         await eventually(lambda: self.renew_time() != before)
 
     def renew_time(self) -> datetime | None:
@@ -88,7 +85,7 @@ class Agent:
     async def end(self, number: int) -> None:
         if self._process is not None and self._process.returncode is None:
             self._process.send_signal(number)
-            await self._process.wait()
+            await asyncio.to_thread(self._process.wait)
 
     def run(
         self, name: str, command: list[str], restart_policy: str = "Always", **container: Any
@@ -134,13 +131,13 @@ class Agent:
 async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
     async with FakeObjects(ids=SystemIds()) as api:
         node_agent = Agent(api, tmp_path)
-        await node_agent.start()
+        node_agent.start()
         try:
             yield node_agent
         finally:
             await node_agent.end(signal.SIGTERM)
-            cleanup = await node_agent.start("--cleanup")
-            assert await cleanup.wait() == 0, (tmp_path / "agent.log").read_text()
+            cleanup = node_agent.start("--cleanup")
+            assert await asyncio.to_thread(cleanup.wait) == 0, (tmp_path / "agent.log").read_text()
 
 
 SLEEP = ["sh", "-c", "echo hello; exec sleep 1000"]

@@ -3,7 +3,7 @@
 import asyncio
 import random
 import signal
-import sys
+import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -21,7 +21,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
 from pybernetes.testing.ports import free_port
 from tests.support.builders import node_tree, pod_tree
-from tests.support.paths import ROOT
+from tests.support.forked import Forked
 
 START_S = 20.0
 
@@ -37,7 +37,7 @@ class ControlPlane:
     engine: str
     """The store implementation: `pybernetes`, or `etcd` (without TLS)."""
     ports: dict[str, int] = field(default_factory=dict)
-    processes: dict[str, asyncio.subprocess.Process] = field(default_factory=dict)
+    processes: dict[str, Forked | subprocess.Popen[bytes]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         ca = make_ca(self.directory)
@@ -54,15 +54,17 @@ class ControlPlane:
     def address(self, name: str) -> str:
         return f"127.0.0.1:{self.ports[name]}"
 
-    async def start(self, name: str) -> None:
+    def start(self, name: str) -> None:
         """Start `store`, `apiserver` or `scheduler`."""
-        with (self.directory / f"{name}.log").open("ab") as log:
-            self.processes[name] = await asyncio.create_subprocess_exec(
-                *self._command(name), cwd=ROOT, stdout=log, stderr=log
-            )
+        (program, *flags), log = self._command(name), self.directory / f"{name}.log"
+        if program == "etcd":
+            with log.open("ab") as file:
+                self.processes[name] = subprocess.Popen((program, *flags), stderr=file)
+        else:
+            self.processes[name] = Forked(program, flags, log)
 
     def _command(self, name: str) -> Sequence[str]:
-        python = (sys.executable, "-m", f"pybernetes.services.{name}")
+        program = f"pybernetes-{name}"
         tls = _tls(self.scheduler if name == "scheduler" else self.server, "tls")
         match name, self.engine:
             case "store", "etcd":
@@ -76,28 +78,27 @@ class ControlPlane:
                 )
             case "store", _:
                 return (
-                    *(*python, *tls, "--name=store-1", f"--listen={self.address('store')}"),
+                    *(program, *tls, "--name=store-1", f"--listen={self.address('store')}"),
                     f"--peer-listen={self.address('peer')}",
                     f"--initial-cluster=store-1={self.address('peer')}",
                     f"--data-dir={self.directory / 'store'}",
                 )
             case "apiserver", engine:
                 return (
-                    *(*python, *tls, f"--listen={self.address('rest')}"),
+                    *(program, *tls, f"--listen={self.address('rest')}"),
                     f"--grpc-listen={self.address('apiserver')}",
                     f"--etcd-servers={self.address('store')}",
                     "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",
                     *(_tls(self.server, "etcd") if engine == "pybernetes" else ()),
                 )
         apiserver = f"--apiserver={self.address('apiserver')}"
-        return (*python, *tls, f"--listen={self.address('scheduler')}", apiserver)
+        return (program, *tls, f"--listen={self.address('scheduler')}", apiserver)
 
     async def kill(self, name: str, number: int = signal.SIGKILL) -> int:
         """Signal a process and wait for it to exit."""
         process = self.processes.pop(name)
-        if process.returncode is None:
-            process.send_signal(number)
-        return await process.wait()
+        process.send_signal(number)
+        return await asyncio.to_thread(process.wait)
 
 
 def _tls(files: TlsFiles, prefix: str) -> tuple[str, ...]:
@@ -117,7 +118,7 @@ async def plane(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator
     control_plane = ControlPlane(tmp_path, request.param)
     try:
         for name in ("store", "apiserver"):
-            await control_plane.start(name)
+            control_plane.start(name)
         yield control_plane
     finally:
         for name in [*control_plane.processes]:
@@ -202,7 +203,7 @@ async def test_informers_survive_an_api_server_kill(
         pods = informers.of(Pod)
         assert pods.get("default", "before") is not None
         await plane.kill("apiserver")
-        await plane.start("apiserver")
+        plane.start("apiserver")
         await client.create(Pod, pod_tree("after"), "default")
         await client.delete(Pod, "before", "default", grace_period_s=0)
         await watch_until(changed, lambda: [p.metadata.name for p in pods.list()] == ["after"])
@@ -213,7 +214,7 @@ async def test_informers_survive_an_api_server_kill(
 async def test_scheduler_binds_and_reports_unschedulable_across_kills(
     plane: ControlPlane, client: ObjectsClient
 ) -> None:
-    await plane.start("scheduler")
+    plane.start("scheduler")
     for i in range(2):
         manifest = node_tree(f"node-{i}", cpu="20")
         await client.create(Node, manifest)
@@ -229,11 +230,11 @@ async def test_scheduler_binds_and_reports_unschedulable_across_kills(
             await client.create(Pod, pod_tree(f"web-{i}", requests={"cpu": "1"}), "default")
         await watch_until(changed, lambda: bound(20))
         await plane.kill("scheduler")
-        await plane.start("scheduler")
+        plane.start("scheduler")
         await client.create(Pod, pod_tree("late"), "default")
         await watch_until(changed, lambda: bound(21))
         await plane.kill("apiserver")
-        await plane.start("apiserver")
+        plane.start("apiserver")
         await client.create(Pod, pod_tree("huge", requests={"cpu": "50"}), "default")
 
         def is_unschedulable() -> bool:
