@@ -70,7 +70,7 @@ async def write(client: ObjectsClient, name: str) -> None:
     await client.create(ConfigMap, {"metadata": {"name": name}}, "default")
     for number in count():
         await client.patch(ConfigMap, name, {"data": {"count": str(number)}}, "default")
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(0.05)
 
 
 async def watch(client: ObjectsClient, counts: list[int]) -> None:
