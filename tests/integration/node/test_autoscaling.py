@@ -15,10 +15,9 @@ from pybernetes.cluster import run_dir
 from pybernetes.contracts.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_STATUS
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.resource import Json
-from pybernetes.operations.faults import PYBERNETES
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.document_steps import steps
-from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 from tests.support.paths import ROOT
 from tests.support.traffic import Traffic
 from tests.support.waiting import until
@@ -60,7 +59,7 @@ def messages(pyb: Pyb, reason: str) -> set[str]:
 
 
 def why(pyb: Pyb, subject: str) -> str:
-    return " ".join(run(*PYBERNETES, "why", subject, f"--kubeconfig={pyb.kubeconfig}").split())
+    return " ".join(run(PYBERNETES, "why", subject, f"--kubeconfig={pyb.kubeconfig}").split())
 
 
 def test_a_group_grows_from_zero_and_why_says_what_holds_it(cluster: Cluster) -> None:
@@ -239,6 +238,6 @@ def test_the_documented_example_runs_across_down_and_up(tmp_path: Path) -> None:
                 local.down()
                 local.up()
                 assert {"autoscaler", "node-2", "node-3"} <= local.processes().keys()
-                run(*PYBERNETES, *arguments, f"--data-dir={local.data_dir}")
+                run(PYBERNETES, *arguments, f"--data-dir={local.data_dir}")
     finally:
         local.down()

@@ -9,14 +9,12 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster.spec import ClusterError
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
 from pybernetes.machinery import quantity
-from pybernetes.operations import faults
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, find
 from tests.support.document_steps import steps
-from tests.support.local_cluster import PYBERNETES, LocalCluster
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 from tests.support.paths import ROOT
 from tests.support.requirements import require
 from tests.support.waiting import until
@@ -57,7 +55,7 @@ def cluster(sized: LocalCluster) -> Iterator[LocalCluster]:
 
 
 def up(cluster: LocalCluster, *flags: str) -> None:
-    faults.run("up", f"--data-dir={cluster.data_dir}", *flags)
+    run(PYBERNETES, "up", f"--data-dir={cluster.data_dir}", *flags)
 
 
 def node(cluster: LocalCluster) -> Any:
@@ -130,7 +128,7 @@ def test_documented_example_refuses_to_shrink_unless_forced(cluster, tmp_path):
 def test_size_survives_down_and_shrinking_a_stopped_cluster_is_checked_too(cluster):
     start(cluster, pod("web", "sleep", "1000", requests={"memory": "500Mi"}))
     cluster.down()
-    with pytest.raises(ClusterError, match="would have 412Mi allocatable memory"):
+    with pytest.raises(AssertionError, match="would have 412Mi allocatable memory"):
         up(cluster, "--node-memory=512Mi")
     assert size(cluster) == (cluster.spec.node_cpu, cluster.spec.node_memory) == ("1", "1Gi")
 

@@ -22,7 +22,9 @@ def without_docker(*command: str | Path) -> str:
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith("DOCKER_")
     }
-    return run("unshare", "--mount", "sh", "-c", HIDE_DOCKER, "sh", *command, env=environment)
+    return run(
+        *command, env=environment, prefix=("unshare", "--mount", "sh", "-c", HIDE_DOCKER, "sh")
+    )
 
 
 @pytest.fixture

@@ -13,8 +13,8 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.contracts import auto_rollback
 from pybernetes.machinery import conditions, well_known
-from pybernetes.operations.faults import PYBERNETES
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from tests.support.local_cluster import PYBERNETES, attempt
 from tests.support.waiting import until
 
 KINDS = ("Deployment", "StatefulSet", "DaemonSet")
@@ -85,8 +85,8 @@ def environments(pyb: Pyb) -> list[dict[str, str]]:
 
 
 def why(kubeconfig: Path, pyb: Pyb, target: str) -> str:
-    command = [*PYBERNETES, "why", target, f"--kubeconfig={kubeconfig}", "-n", pyb.namespace]
-    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+    flags = (f"--kubeconfig={kubeconfig}", f"--namespace={pyb.namespace}")
+    return attempt(PYBERNETES, "why", target, *flags).stdout
 
 
 def stalled(pyb: Pyb) -> list[object]:
