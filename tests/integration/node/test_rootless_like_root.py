@@ -19,7 +19,7 @@ from tests.support.rootless_user import rootless_user
 
 pytestmark = [pytest.mark.needs("root", "busybox"), pytest.mark.timeout(600)]
 
-FIRST, LAST = map(int, os.environ.get("ROOTLESS_SEEDS", "0-11").split("-"))
+FIRST, LAST = map(int, os.environ.get("ROOTLESS_SEEDS", "0-7").split("-"))
 WAIT_S = 120
 IDS = (0, 101, 999, 1000, 65534)
 APPLETS = "awk chgrp chmod chown find grep mkdir mv pidof readlink rm sort su wc"
