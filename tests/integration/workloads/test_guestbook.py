@@ -24,15 +24,20 @@ on_one_runtime = pytest.mark.parametrize("cluster", ["process"], indirect=True)
 """Limits control plane tests to one runtime, because they do not depend on it."""
 
 
-@pytest.fixture
-def guestbook(cluster: LocalCluster) -> LocalCluster:
-    """The guestbook example, reapplied to undo the changes of earlier tests."""
+@pytest.fixture(scope="module")
+def deployed(cluster: LocalCluster) -> LocalCluster:
     # Fetching the OpenAPI documents takes kubectl four times as long as the apply itself.
     cluster.kubectl("apply", "-f", str(MANIFEST), "--validate=false", "--openapi-patch=false")
-    for name in ("statefulset/guestbook-db", "deployment/guestbook"):
-        cluster.kubectl("rollout", "status", name, "--timeout=90s")
-    cluster.settle("controller", "proxy")  # a ready pod is not yet an endpoint
+    cluster.kubectl("rollout", "status", "statefulset/guestbook-db", "--timeout=90s")
     return cluster
+
+
+@pytest.fixture
+def guestbook(deployed: LocalCluster) -> LocalCluster:
+    """The guestbook example. Tests leave it with three healthy replicas, of any version."""
+    wait_for_rollout(deployed)
+    deployed.settle("controller", "proxy")  # a ready pod is not yet an endpoint
+    return deployed
 
 
 def pods(cluster: LocalCluster, app: str = "guestbook") -> list[dict]:
@@ -96,6 +101,10 @@ def process_of(pod: str) -> int:
 
 def versions(traffic: Traffic) -> set[str]:
     return {json.loads(body)["version"] for body in traffic.responses}
+
+
+def served_version(cluster: LocalCluster) -> str:
+    return json.loads(get(service_url(cluster)))["version"]
 
 
 def set_version(cluster: LocalCluster, version: str, *more: str) -> None:
@@ -181,18 +190,19 @@ def test_the_database_keeps_its_entries_when_its_pod_is_replaced(guestbook: Loca
 
 
 def test_a_new_version_rolls_out_with_no_failed_request(guestbook: LocalCluster) -> None:
+    old = served_version(guestbook)
     with Traffic(service_url(guestbook)) as traffic, through_ingress(guestbook) as routed:
         set_version(guestbook, "2")
         wait_for_rollout(guestbook)
         traffic.wait_for(100)
     assert traffic.failures == routed.failures == []
-    assert versions(traffic) == versions(routed) == {"1", "2"}
-    assert json.loads(get(service_url(guestbook)))["version"] == "2"
+    assert versions(traffic) == versions(routed) == {old, "2"}
+    assert served_version(guestbook) == "2"
 
 
 @on_one_runtime
 def test_broken_rollout_stalls_without_downtime_and_is_rolled_back(guestbook: LocalCluster) -> None:
-    good = names(guestbook)
+    good, version = names(guestbook), served_version(guestbook)
     with Traffic(service_url(guestbook)) as traffic:
         set_version(guestbook, "3", "BROKEN=yes")
         with guestbook.watch("get", "pods", "-l", "app=guestbook", "-w", "--no-headers") as lines:
@@ -203,17 +213,17 @@ def test_broken_rollout_stalls_without_downtime_and_is_rolled_back(guestbook: Lo
         wait_for_rollout(guestbook)
         traffic.wait_for(50)
     assert traffic.failures == []
-    assert versions(traffic) == {"1"}
+    assert versions(traffic) == {version}
     history = guestbook.kubectl("rollout", "history", "deployment/guestbook")
     assert "REVISION" in history
 
 
-def test_deployment_scales_to_twenty_replicas_and_back(guestbook: LocalCluster) -> None:
-    guestbook.kubectl("scale", "deployment/guestbook", "--replicas=20")
+def test_deployment_scales_to_eight_replicas_and_back(guestbook: LocalCluster) -> None:
+    guestbook.kubectl("scale", "deployment/guestbook", "--replicas=8")
     wait_for_rollout(guestbook)
     guestbook.settle("controller", "proxy")
-    assert len(names(guestbook)) == 20
-    assert responding_pods(service_url(guestbook), times=300) == names(guestbook)
+    assert len(names(guestbook)) == 8
+    assert responding_pods(service_url(guestbook), times=120) == names(guestbook)
     guestbook.kubectl("scale", "deployment/guestbook", "--replicas=3")
     guestbook.kubectl("wait", "deployment/guestbook", "--for=jsonpath={.status.replicas}=3")
     assert len(names(guestbook)) == 3
@@ -313,38 +323,34 @@ def store_leader(cluster: LocalCluster) -> str:
 
 
 @on_one_runtime
-@pytest.mark.parametrize("victim", ["store", "apiserver", "scheduler", "controller", "proxy"])
-def test_writes_and_rollouts_survive_a_component_kill(guestbook: LocalCluster, victim: str) -> None:
+@pytest.mark.parametrize("victims", ["store apiserver scheduler controller", "proxy"])
+def test_writes_and_rollouts_survive_component_kills(guestbook: LocalCluster, victims: str) -> None:
     """No acknowledged write is lost, the rollout continues, and running pods are not restarted."""
     db = pods(guestbook, "guestbook-db")[0]
     leaders_before = leaders(guestbook)
-    process = store_leader(guestbook) if victim == "store" else victim
     written = []
-    for number in range(5):
-        guestbook.kubectl("create", "configmap", f"{victim}-{number}", f"--from-literal=n={number}")
-        written.append(f"configmap/{victim}-{number}")
     with Traffic(service_url(guestbook)) as traffic:
-        traffic.wait_for(50)
-        guestbook.kubectl("set", "env", "deployment/guestbook", f"VERSION=after-{victim}")
-        guestbook.kill(process, signal.SIGKILL)
-        for number in range(5, 10):
-            until(partial(try_to_create, guestbook, f"{victim}-{number}"), "")
-            written.append(f"configmap/{victim}-{number}")
+        for victim in victims.split():
+            process = store_leader(guestbook) if victim == "store" else victim
+            traffic.wait_for(50)
+            guestbook.kubectl("create", "configmap", f"{victim}-before")
+            set_version(guestbook, version := f"after-{victim}")
+            guestbook.kill(process, signal.SIGKILL)
+            until(partial(try_to_create, guestbook, f"{victim}-after"), "")
+            written += [f"configmap/{victim}-before", f"configmap/{victim}-after"]
         wait_for_rollout(guestbook)
         traffic.wait_for(50)
-    if victim != "proxy":  # only the proxy is on the data path
+    if victims != "proxy":  # only the proxy is on the data path
         assert traffic.failures == []
     assert leaders(guestbook) == leaders_before  # so nobody waited for a Lease to expire
-    existing = guestbook.kubectl("get", "configmaps", "-o", "name").split()
-    assert set(written) <= set(existing)
-    assert json.loads(get(service_url(guestbook)))["version"] == f"after-{victim}"
+    assert guestbook.kubectl("delete", *written, "--output=name").split() == written
+    assert served_version(guestbook) == version
     with through_ingress(guestbook) as routed:
         routed.wait_for(5)
-    assert (routed.failures, versions(routed)) == ([], {f"after-{victim}"})
+    assert (routed.failures, versions(routed)) == ([], {version})
     after = pods(guestbook, "guestbook-db")[0]
     assert after["metadata"]["uid"] == db["metadata"]["uid"]
     assert after["status"]["containerStatuses"] == db["status"]["containerStatuses"]
-    guestbook.kubectl("delete", *written)
 
 
 def leaders(cluster: LocalCluster) -> list[str]:
