@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.support.document_steps import steps
+from tests.support.machines.clusters import join
 from tests.support.paths import ROOT
 
 DOCS = ROOT / "docs"
@@ -37,17 +38,8 @@ def states(machine):
     return {each["name"]: each["state"] for each in machines}
 
 
-@pytest.mark.timeout(300)
-def test_a_cluster_is_deployed_and_machines_leave_as_documented(lab):
-    deploy(lab)
-    run(lab, "runbook.md", "leave")
-    lab.machines["one"].pybernetes("leave")
-    assert states(lab.machines["two"]) == {"three": "Ready", "two": "Ready"}
-    assert lab.machines["three"].kubectl("get", "configmap/kept", "-o=name") == "configmap/kept\n"
-
-
 @pytest.mark.timeout(900)
-def test_every_runbook_procedure_works(lab):
+def test_a_cluster_is_deployed_and_every_runbook_procedure_works(lab):
     deploy(lab)
     one, two, three, five = *map(lab.machines.get, ("one", "two", "three")), lab.add("five")
     run(lab, "runbook.md", "maintenance")
@@ -66,3 +58,7 @@ def test_every_runbook_procedure_works(lab):
     run(lab, "runbook.md", "restore")
     names = two.kubectl("get", "configmaps", "-o=name").split()
     assert names == ["configmap/kept", "configmap/kube-root-ca.crt"]
+    join(lab.add("six"), two, control_plane=True)
+    one.pybernetes("leave")  # the machine that created the cluster
+    assert states(two) == {"five": "MustRejoin", "six": "Ready", "two": "Ready"}
+    assert two.kubectl("get", "configmap/kept", "-o=name") == "configmap/kept\n"
