@@ -85,7 +85,8 @@ class Cluster:
 
 
 @pytest.fixture(params=["process", "rootless", "rootless-full", "docker", "cri"])
-def cluster(request, tmp_path):
+def node(request, tmp_path):
+    """Not named `cluster`: that would put its tests into the groups of the shared clusters."""
     kind = request.param
     with ExitStack() as stack:
         if kind.startswith("rootless"):
@@ -110,9 +111,9 @@ def cluster(request, tmp_path):
         yield cluster
 
 
-def test_a_reboot_keeps_what_a_kubelet_keeps_and_runs_nothing_twice(cluster):
+def test_a_reboot_keeps_what_a_kubelet_keeps_and_runs_nothing_twice(node):
     config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "config"}}
-    cluster.create(
+    node.create(
         config | {"data": {"key": "value "}},
         pod("server", "OnFailure", SERVE, INIT),
         pod("done", "Never", "echo result"),
@@ -120,34 +121,34 @@ def test_a_reboot_keeps_what_a_kubelet_keeps_and_runs_nothing_twice(cluster):
         pod("init-once", "Never", "true", WAIT),
     )
     states = {"done": ("Succeeded", 0), "once": ("Running", 0), "init-once": ("Pending", 0)}
-    until(cluster.states, states | {"server": ("Running", 0)})
-    until(lambda: cluster.log("server"), first := "init run / run / value note")
-    until(lambda: cluster.log("once"), "waiting")
-    until(lambda: cluster.log("init-once", "-c=init"), "waiting")
+    until(node.states, states | {"server": ("Running", 0)})
+    until(lambda: node.log("server"), first := "init run / run / value note")
+    until(lambda: node.log("once"), "waiting")
+    until(lambda: node.log("init-once", "-c=init"), "waiting")
 
-    spec = cluster.local.spec
+    spec = node.local.spec
     links = interfaces(spec)
-    cluster.run("down")
+    node.run("down")
     assert traces(spec, links) == []
-    cluster.up()
+    node.up()
     states |= {"once": ("Failed", 0), "init-once": ("Failed", 0)}
-    until(cluster.states, states | {"server": ("Running", 1)})
-    until(lambda: cluster.log("server"), second := "init run stopped init run / run / value note")
-    assert cluster.log("server", "--previous") == first
+    until(node.states, states | {"server": ("Running", 1)})
+    until(lambda: node.log("server"), second := "init run stopped init run / run / value note")
+    assert node.log("server", "--previous") == first
 
-    cluster.create(pod("cut-off", "Never", WAIT))
-    until(lambda: cluster.states()["cut-off"], ("Running", 0))
+    node.create(pod("cut-off", "Never", WAIT))
+    until(lambda: node.states()["cut-off"], ("Running", 0))
     lose_power(spec)
     for path in spec.data_dir.glob("nodes/*/volumes/*/config/..data/key"):
         path.write_bytes(b"")  # it was not synced
-    cluster.up()
-    until(cluster.states, states | {"server": ("Running", 2), "cut-off": ("Failed", 0)})
-    until(lambda: cluster.log("server"), "init run stopped init run init run / run / value note")
-    assert cluster.log("server", "--previous") == second
-    assert (cluster.log("done"), cluster.log("once")) == ("result", "waiting")
+    node.up()
+    until(node.states, states | {"server": ("Running", 2), "cut-off": ("Failed", 0)})
+    until(lambda: node.log("server"), "init run stopped init run init run / run / value note")
+    assert node.log("server", "--previous") == second
+    assert (node.log("done"), node.log("once")) == ("result", "waiting")
     until(lambda: len([*spec.data_dir.glob("nodes/*/volumes/*/disk")]), 1)  # only the server's
 
-    cluster.run("down")
-    cluster.run("down", "--purge")
-    assert [*traces(spec, links), *cluster.engine_containers(spec)] == []
+    node.run("down")
+    node.run("down", "--purge")
+    assert [*traces(spec, links), *node.engine_containers(spec)] == []
     assert not spec.data_dir.exists()
