@@ -6,8 +6,9 @@ import shutil
 import signal
 import stat
 import subprocess
+import time
 from contextlib import ExitStack
-from pathlib import Path
+from functools import partial
 
 import pytest
 
@@ -19,7 +20,7 @@ from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 from tests.support.requirements import require_runtime
 from tests.support.rootless_user import NOBODY, rootless_user
 from tests.support.small_disk import small_disk
-from tests.support.waiting import until
+from tests.support.waiting import POLL_MIN_S, until
 
 pytestmark = [pytest.mark.needs("kubectl", "busybox", "root"), pytest.mark.timeout(300)]
 
@@ -38,7 +39,8 @@ mkdir files; echo text >files/file; chmod 640 files/file; chmod 2750 files
 ln files/file files/hard; ln -s /no/where files/link
 dd if=/dev/urandom of=files/sparse bs=4096 count=1 seek=262144
 dd if=/dev/urandom of=large bs=1048576 count=$MIB
-while :; do echo >>first; echo >>last; sleep 0.002; done
+while [ ! -e stop ]; do echo >>first; echo >>last; sleep 0.01; done
+exec sleep 900
 """
 """`first` has at most one line more than `last`, and `large` is read between them."""
 LISTING = "cd /data/files; stat -c '%N %a %u %h %s' . *; cat file; ls /old /removed; true"
@@ -83,10 +85,10 @@ class Cluster:
         stack.callback(self.run, "down", "--purge")
 
     def command(self, *arguments):
-        return (*self.prefix, PYBERNETES, *arguments, f"--data-dir={self.local.data_dir}")
+        return (PYBERNETES, *arguments, f"--data-dir={self.local.data_dir}")
 
     def run(self, *arguments):
-        return run(*self.command(*arguments))
+        return run(PYBERNETES, *arguments, f"--data-dir={self.local.data_dir}", prefix=self.prefix)
 
     def up(self, *flags):
         return self.run("up", *flags, f"--owner={os.getpid()}")
@@ -105,6 +107,9 @@ class Cluster:
 
     def lines(self):
         return int(self.shell("wc -l </data/last"))
+
+    def stop_writing(self):
+        self.shell(": >/data/stop")
 
     def restarts(self):
         status = self.local.kubectl_json("get", "pod", "data")["status"]
@@ -136,42 +141,47 @@ def cluster_of(kind, stack, directory):
 
 
 @pytest.mark.parametrize(
-    ("source", "target"),
+    ("source", "targets"),
     [
-        ("process", "rootless"),
+        ("process", "rootless beside"),
         ("rootless", "rootless-one-id"),
         ("rootless-one-id", "process"),
-        ("docker", "rootless"),
-        *((runtime, "beside") for runtime in ("process", "docker", "cri")),
+        ("docker", "rootless beside"),
+        ("cri", "beside"),
     ],
 )
-def test_a_copy_has_the_files_of_one_instant(source, target, stack, tmp_path):
+def test_a_copy_has_the_files_of_one_instant(source, targets, stack, tmp_path):
     original, flags, home = cluster_of(source, stack, tmp_path / "source")
-    acknowledged = original.prepare(*flags).lines()
-    said = original.run("save", file := home / "saved.tar")
+    before_save = original.prepare(*flags).lines()
+    said = original.run("save", saved := home / "saved.tar")
+    after_save = original.lines()
+    until(lambda: original.lines() > after_save)
+    original.stop_writing()
     assert "its mode is 0600" in said
     assert "hostPath '/srv' (PV data)" in said
-    assert stat.S_IMODE(file.stat().st_mode) == 0o600
-    assert file.stat().st_size < 60 << 20
+    assert stat.S_IMODE(saved.stat().st_mode) == 0o600
+    assert saved.stat().st_size < 60 << 20
 
-    if target == "beside":
-        copy = Cluster(stack, home / "copy")
-    else:
-        copy, _, home = cluster_of(target, stack, tmp_path / "target")
-    file = Path(shutil.move(file, home / "copied.tar"))
-    os.chown(file, NOBODY, NOBODY)
-    said = copy.up(f"--from={file}")
-    assert "31999 (NodePort of Service default/data)" in said
-    first, last = map(int, until(lambda: copy.shell("cat /data/at-start; true")).split())
-    assert acknowledged <= last <= first <= last + 1
+    for target in targets.split():
+        with ExitStack() as inner:
+            if target == "beside":
+                copy, directory = Cluster(inner, home / "copy"), home
+            else:
+                copy, _, directory = cluster_of(target, inner, tmp_path / "target")
+            os.chown(file := shutil.copy(saved, directory / "copied.tar"), NOBODY, NOBODY)
+            assert "31999 (NodePort of Service default/data)" in copy.up(f"--from={file}")
+            first, last = map(int, until(partial(copy.shell, "cat /data/at-start; true")).split())
+            assert before_save <= last <= after_save
+            assert last <= first <= last + 1
+            assert_equal_and_independent(copy, original)
+    assert original.restarts() == 0
+
+
+def assert_equal_and_independent(copy, original):
     assert copy.shell(LISTING) == original.shell(LISTING)
     assert int(copy.shell("stat -c %b /data/files/sparse")) < 100
-
-    copy.shell("echo changed >/data/files/hard")
-    assert copy.shell("cat /data/files/file") == "changed\n"
+    assert copy.shell("echo changed >/data/files/hard; cat /data/files/file") == "changed\n"
     assert original.shell("cat /data/files/file") == "text\n"
-    until(lambda: original.lines() > first)
-    assert original.restarts() == 0
     addresses = {
         each.local.kubectl("get", "service", "data", "-o=jsonpath={.spec.clusterIP}"): each
         for each in (original, copy)
@@ -205,6 +215,7 @@ def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
     require_runtime("process")
     cluster = Cluster(stack, tmp_path / "cluster")
     pid = writer_pid(cluster.prepare("--runtime=process", "--images=always", mib=400))
+    cluster.stop_writing()
     (directory := tmp_path / "archives").mkdir()
     cluster.run("save", file := directory / "saved.tar")
     before = file.stat()
@@ -215,6 +226,7 @@ def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
         stack.callback(save.kill)
         while thread_states(pid) != {"T"}:
             assert save.poll() is None
+            time.sleep(POLL_MIN_S)
         save.send_signal(signal.SIGSTOP)
         return save
 
@@ -245,6 +257,7 @@ def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
     with subprocess.Popen(copy.command("up", f"--from={file}"), stdout=subprocess.PIPE) as up:
         while not any(copy.local.data_dir.glob("nodes/*/local-volumes")):
             assert up.poll() is None
+            time.sleep(POLL_MIN_S)
         up.kill()
         up.communicate()  # until its fork has ended too
     assert "The cluster is up" in copy.up(f"--from={file}")
