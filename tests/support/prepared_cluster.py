@@ -25,13 +25,13 @@ from .waiting import until
 
 NEEDS = ("root", "busybox", "postgres", "kubectl")
 ORDERS = 500_000
-SEED = f"""
+SEED = """
 create table customers as
-    select id, md5(id::text) || '@example.com' as email from generate_series(1, {ORDERS // 10}) id;
+    select id, md5(id::text) || '@example.com' as email from generate_series(1, {customers}) id;
 create table orders as
-    select id, 1 + id % {ORDERS // 10} as customer, md5(id::text)::uuid as reference,
+    select id, 1 + id % {customers} as customer, md5(id::text)::uuid as reference,
         timestamp '2020-01-01' + id * interval '1 minute' as placed, id % 9973 as cents
-    from generate_series(1, {ORDERS}) id;
+    from generate_series(1, {orders}) id;
 alter table customers add primary key (id), add unique (email);
 alter table orders add primary key (id), add foreign key (customer) references customers;
 create index on orders (customer);
@@ -70,14 +70,14 @@ class PreparedCluster:
         self.name = name
         self.kubectl = LocalCluster(data_dir).kubectl
 
-    def install(self, images: list[Path]) -> None:
+    def install(self, images: list[Path], orders: int = ORDERS) -> None:
         """Load the images, start both programs, seed the database and create a Tenant."""
         for each in images:
             self._user.run("load", f"--name={self.name}", each)
         self.kubectl("apply", "--filename=-", stdin=_manifests())
         self.kubectl("rollout", "status", WAIT, "statefulset/postgres", "deployment/operator")
         until(lambda: self.query("select 1"), ignoring=(AssertionError,))  # the Service's endpoint
-        self.query(SEED)
+        self.query(SEED.format(orders=orders, customers=orders // 10))
         self.add_tenant("first")
 
     def add_tenant(self, name: str) -> str:

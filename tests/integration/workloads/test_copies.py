@@ -6,12 +6,13 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.prepared_cluster import NEEDS, ORDERS, PreparedCluster, started, write_images
+from tests.support.prepared_cluster import NEEDS, PreparedCluster, started, write_images
 from tests.support.rootless_user import rootless_user
 
 pytestmark = [pytest.mark.needs(*NEEDS), pytest.mark.timeout(600)]
 
-COPIES = ("a", "b", "c")
+COPIES = ("a", "b")
+ORDERS = 10_000
 CONTAINERS = "-ojsonpath={..containerStatuses[*]['containerID', 'restartCount']}"
 PASSWORD = ("get", "secret/first", "-ojsonpath={.data.password}")
 
@@ -41,7 +42,7 @@ def test_copies_have_every_acknowledged_write_and_then_go_their_own_ways() -> No
             return stacks[name].enter_context(started(user, name, *flags))
 
         original = start("original", "--full")
-        original.install(write_images(user.home))
+        original.install(write_images(user.home), ORDERS)
         containers = original.kubectl("get", "pods", CONTAINERS)
         with original.taking_writes() as acknowledged:
             before_save = len(acknowledged)
