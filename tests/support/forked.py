@@ -208,7 +208,9 @@ def _server() -> socket.socket:
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
         command, env = (sys.executable, "-m", __name__), _environment()
-        server = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, env=env)
+        server = subprocess.Popen(
+            command, stdin=theirs.fileno(), stdout=subprocess.DEVNULL, env=env
+        )
     atexit.register(server.wait)
     atexit.register(ours.close)
     return ours

@@ -22,8 +22,8 @@ from pybernetes.pytest.clusters import DEFAULT_RUNTIME
 from pybernetes.testing.ports import free_port
 
 from . import forked
-from .forked import PYBERNETES
 
+PYBERNETES = forked.PYBERNETES
 COMMAND_TIMEOUT_S = 120
 
 

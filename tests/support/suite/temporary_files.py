@@ -28,7 +28,8 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     os.environ[VARIABLE] = PRIVATE
     if hasattr(config, "workerinput"):  # it has inherited the directory
         return
-    base = config._tmp_path_factory.getbasetemp()  # before $TMPDIR changes
+    # Before $TMPDIR changes. Outside a fixture there is no other way; xdist does the same.
+    base = config._tmp_path_factory.getbasetemp()  # type: ignore[attr-defined]
     directory = os.environ["TMPDIR"] = tempfile.tempdir = _public_directory(
         prefix="pyb-", dir="/tmp"
     )
