@@ -24,7 +24,7 @@ for count in itertools.count(1):
         connection.close()
     except Exception as error:
         print(count, repr(error), flush=True)
-    time.sleep(0.2)
+    time.sleep(0.4)
 """
 
 

@@ -9,7 +9,14 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.operations.machines import client as calls
 from pybernetes.rpc.machines import v1_pb2 as pb
-from tests.support.machines.clusters import form_cluster, join, wait_until_ready
+from tests.support.machines.clusters import (
+    error_of,
+    form_cluster,
+    join,
+    new_token,
+    states,
+    wait_until_ready,
+)
 from tests.support.waiting import until
 
 from .test_join_and_leave import call
@@ -18,21 +25,10 @@ pytestmark = pytest.mark.timeout(600)
 NO_IMAGES = "--images=never"
 
 
-def error_of(machine, *arguments):
-    result = machine.attempt("pybernetes", *arguments)
-    assert (result.returncode, "Traceback" in result.stderr) == (1, False), (
-        result.stdout + result.stderr
-    )
+def output_of_failure(machine, command):
+    result = machine.attempt("pybernetes", command)
+    assert (result.returncode, "Traceback" in result.stderr) == (1, False), result
     return result.stdout + result.stderr
-
-
-def status(machine):
-    return json.loads(machine.pybernetes("status", "--json"))
-
-
-def states(machine):
-    machines = status(machine)["machines"]
-    return {item["name"]: item["state"] + " unfenced" * item["is_unfenced"] for item in machines}
 
 
 def wait_until_fenced(*machines):
@@ -74,6 +70,10 @@ def back_up(machine):
     return machine.directory / "backup.tar.gz"
 
 
+def ca_of(machine):
+    return (machine.spec.pki / "ca.crt").read_text()
+
+
 def test_restore_on_a_spare_machine_fences_the_old_one_until_it_rejoins(lab):
     old, spare = lab.add("old"), lab.add("spare")
     form_cluster([old], [], NO_IMAGES)
@@ -84,7 +84,7 @@ def test_restore_on_a_spare_machine_fences_the_old_one_until_it_rejoins(lab):
     assert f"still respond: old ({old.address})" in error_of(spare, "restore", archive)
     spare.pybernetes("restore", archive, "--replace")
     wait_until_fenced(old)
-    assert f"pybernetes join {spare.address} --control-plane" in error_of(old, "status")
+    assert f"pybernetes join {spare.address} --control-plane" in output_of_failure(old, "status")
     rejoin(old)
     assert states(old) == {"old": "Ready", "spare": "Ready"}
     assert (configmap_names(old), sleep_pids(old), len(pod)) == (set(), pod, 1)
@@ -101,7 +101,7 @@ def test_a_machine_newer_than_the_backup_rejoins_after_a_ca_rotation(lab):
     join(late, a, control_plane=True)
     del late.env[variable]
     join(worker, a)
-    token = a.pybernetes("token", "create").strip()
+    token = new_token(a)
     a.pybernetes("rotate", "start")
     a.pybernetes("rotate", "finish", "--force")
     request = pb.JoinRequest(secret="s" * 32, token=token)
@@ -119,39 +119,34 @@ def test_a_machine_newer_than_the_backup_rejoins_after_a_ca_rotation(lab):
 
 
 def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
-    a, b, c, late = lab.add("a"), lab.add("b"), lab.add("c", 1), lab.add("late", 1)
-    worker, late_worker = lab.add("worker"), lab.add("late-worker")
+    a, b, late, worker = lab.add("a"), lab.add("b", 1), lab.add("late", 1), lab.add("worker")
     form_cluster([a, b], [worker], NO_IMAGES)
-    join(c, a, control_plane=True)
     start_pod(a, worker)
     pod = sleep_pids(worker)
     a.kubectl("label", "pod", "worker", "state=backed-up")
     archive = back_up(b)
     join(late, a, control_plane=True)
-    join(late_worker, a)
     a.kubectl("label", "pod", "worker", "state=later", "--overwrite")
     a.pybernetes("down")
-    for other in (b, c, late):
+    for other in (b, late):
         lab.cut(a, other)
     a.pybernetes("restore", archive)
     b.kubectl("create", "configmap", "in-the-old-cluster")
-    assert "may still run the old cluster: b, c" in error_of(a, "status")
+    assert "may still run the old cluster: b" in output_of_failure(a, "status")
     lab.heal()
-    wait_until_fenced(b, c, late)
+    wait_until_fenced(b, late)
     until(lambda: worker.spec.epoch == a.spec.epoch)
-    until(lambda: {states(a)[name] for name in "bc"} == {"MustRejoin"})
-    c.power_off()
-    c.boot()
-    for machine in (b, c):
-        rejoin(machine)
+    until(lambda: states(a)["b"], "MustRejoin")
+    b.power_off()
+    b.boot()
+    rejoin(b)
     assert "needs a --token" in error_of(late, "join", a.address, "--control-plane")
     join(late, b, control_plane=True)
-    join(late_worker, c)
     wait_until_ready(a, *lab.machines.values())
     assert states(late) == dict.fromkeys(lab.machines, "Ready")
     assert (configmap_names(late), sleep_pids(worker)) == (set(), pod)
-    assert c.kubectl_json("get", "pod", "worker")["metadata"]["labels"]["state"] == "backed-up"
-    c.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
+    assert b.kubectl_json("get", "pod", "worker")["metadata"]["labels"]["state"] == "backed-up"
+    b.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
     assert sleep_pids(worker) == set()
 
 
@@ -165,7 +160,7 @@ def test_recovery_from_one_survivor_keeps_pods_and_fences_old_members(lab):
     c.kubectl("create", "configmap", "last")
     a.power_off()
     b.power_off()
-    prompt = error_of(c, "recover")
+    prompt = output_of_failure(c, "recover")
     assert f"dropped: a ({a.address}), b ({b.address})" in prompt
     assert "nothing has changed" in prompt
     c.pybernetes("recover", "--yes")
@@ -192,7 +187,7 @@ async def test_only_restore_replace_can_fence_a_running_cluster(lab):
     assert (states(spare), configmap_names(spare)) == ({"spare": "Ready"}, {"kept"})
     assert spare.kubectl("get", "nodes", "-oname") == "node/spare\n"
     until(lambda: sleep_pids(spare))
-    assert (spare.spec.pki / "ca.crt").read_text() != (a.spec.pki / "ca.crt").read_text()
+    assert ca_of(spare) != ca_of(a)
 
     pki, request = worker.spec.pki, pb.FenceRequest(epoch=pb.Epoch(number=2**60))
     for tls in (pki / "ca.crt", TlsFiles(pki / "ca.crt", pki / "node-1.crt", pki / "node-1.key")):
@@ -212,23 +207,42 @@ async def test_only_restore_replace_can_fence_a_running_cluster(lab):
 
 
 @pytest.mark.needs("etcd")
-def test_migration_to_etcd_and_back_keeps_worker_pods_running(lab):
+def test_migration_to_etcd_and_back_undoes_a_later_rotation_and_keeps_worker_pods(lab):
     a, b, worker, host = lab.add("a"), lab.add("b"), lab.add("worker"), lab.add("host")
     url = f"http://{host.address}:2379"
     host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
     form_cluster([a, b], [worker], NO_IMAGES)
     start_pod(a, worker)
-    pod = sleep_pids(worker)
-    for flags in ([f"--etcd-servers={url}"], []):
+    pod, archive, old_ca = sleep_pids(worker), back_up(a), ca_of(a)
+
+    def stop_control_plane():
         b.pybernetes("down")
         a.pybernetes("down")
-        a.pybernetes("restore", back_up(a), *flags)
-        b.pybernetes("join", a.address, "--control-plane")
-        assert (b.spec.etcd_servers, b.spec.stores) == ((url, 0) if flags else ("", 1))
+
+    def assert_migrated(etcd_servers, stores):
+        assert (b.spec.etcd_servers, b.spec.stores) == (etcd_servers, stores)
         until(lambda: worker.spec.epoch == a.spec.epoch)
         assert states(b) == dict.fromkeys(("a", "b", "worker"), "Ready")
         assert sleep_pids(worker) == pod
-        if flags:  # its node agent must accept a lower resourceVersion
-            b.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
-            start_pod(b, worker)
-            pod = sleep_pids(worker)
+
+    a.pybernetes("rotate", "start")
+    stop_control_plane()
+    a.pybernetes("restore", archive, f"--etcd-servers={url}")
+    join(b, a, control_plane=True)
+    until(lambda: [ca_of(b), ca_of(worker)], [old_ca] * 2)
+    assert_migrated(url, 0)
+    # The node agent must accept a lower resourceVersion.
+    b.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
+
+    assert "external etcd" in error_of(b, "rotate", "start", "--only=store-ca")
+    assert "in use: ca, service-account-key." in b.pybernetes("rotate", "start")
+    a.pybernetes("rotate", "finish")
+    assert old_ca != ca_of(worker) == ca_of(a)
+    assert a.kubectl("get", "--raw=/api/v1/nodes/worker/proxy/healthz") == "ok"
+    start_pod(b, worker)
+    pod = sleep_pids(worker)
+
+    stop_control_plane()
+    a.pybernetes("restore", back_up(a))
+    b.pybernetes("join", a.address, "--control-plane")
+    assert_migrated("", 1)

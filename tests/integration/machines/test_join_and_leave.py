@@ -3,8 +3,6 @@
 import asyncio
 import json
 import shutil
-import signal
-import subprocess
 import time
 from functools import partial
 
@@ -12,11 +10,20 @@ import pytest
 import yaml
 
 from pybernetes.cluster.pki import issuer
+from pybernetes.cluster.store_data import MEMBER_FILE
 from pybernetes.machinery.errors import ApiError
 from pybernetes.operations.machines import client as calls
-from pybernetes.operations.machines import local, roster
+from pybernetes.operations.machines import core, local, roster
 from pybernetes.rpc.machines import v1_pb2 as pb
-from tests.support.machines.clusters import RUNTIME, form_cluster, join, wait_until_ready
+from tests.support.machines.clusters import (
+    RUNTIME,
+    error_of,
+    form_cluster,
+    join,
+    new_token,
+    states,
+    wait_until_ready,
+)
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
@@ -32,19 +39,6 @@ ENCRYPTION = {
         }
     ],
 }
-
-
-def error_of(machine, *arguments):
-    result = machine.attempt("pybernetes", *arguments)
-    assert (result.returncode, "Traceback" in result.stderr) == (1, False), (
-        result.stdout + result.stderr
-    )
-    return result.stderr
-
-
-def machine_states(machine):
-    machines = json.loads(machine.pybernetes("status", "--json"))["machines"]
-    return {each["name"]: each["state"] for each in machines}
 
 
 def call(machine, server, method, request):
@@ -133,15 +127,12 @@ def assert_a_worker_gets_no_keys(server, worker):
         assert result.stdout.split()[:1] == ["no"], result.stderr
 
 
-@pytest.mark.parametrize("transport", ["h2", pytest.param("grpcio", marks=pytest.mark.long)])
-def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transport):
-    lab.env["PYBERNETES_TRANSPORT"] = transport
+def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab):
     server, worker = lab.add("server"), lab.add("worker", subnet=1)
-    form_cluster([server], [], "--certificate-lifetime=40s")
+    form_cluster([server])
     assert_bad_tokens_are_refused(server, worker)
     join(worker, server)
-    first = (worker.spec.pki / "node-1.crt").read_bytes()
-    assert (worker.spec.images, machine_states(worker)) == (
+    assert (worker.spec.images, states(worker)) == (
         "always",
         {"server": "Ready", "worker": "Ready"},
     )
@@ -149,9 +140,6 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     assert "only control-plane machine" in error_of(server, "leave")
     assert "still running" in error_of(server, "remove", "worker")
 
-    # The certificate is renewed at half of its lifetime.
-    until(lambda: (worker.spec.pki / "node-1.crt").read_bytes() != first)
-    assert issuer.is_issued_by(worker.spec.pki / "node-1.crt", server.spec.pki / "ca.crt")
     worker.power_off()
     server.pybernetes("remove", "worker")
     worker.boot()
@@ -160,7 +148,8 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     assert server.kubectl("get", "clusterrolebindings", "-l=pybernetes.io/proxy", "-o=name") == ""
 
 
-def test_a_reinstalled_worker_joins_once_its_node_is_deleted(lab):
+def test_a_reinstalled_worker_joins_once_its_node_is_deleted_on_grpcio(lab):
+    lab.env["PYBERNETES_TRANSPORT"] = "grpcio"
     server, worker = lab.add("server"), lab.add("worker")
     form_cluster([server], [worker], "--kubernetes-version=1.32")
     until(
@@ -170,8 +159,7 @@ def test_a_reinstalled_worker_joins_once_its_node_is_deleted(lab):
     worker.power_off()
     shutil.rmtree(worker.data_dir)
     worker.boot()
-    token = server.pybernetes("token", "create").strip()
-    command = ("join", server.address, f"--token={token}", RUNTIME)
+    command = ("join", server.address, f"--token={new_token(server)}", RUNTIME)
     assert "already has the machine worker" in error_of(worker, *command)
     server.kubectl("delete", "node/worker")
     worker.pybernetes(*command)
@@ -211,11 +199,11 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     command = ("join", one.address, f"--token={token.strip()}")
     assert "add --control-plane" in error_of(other, *command)
     assert "belongs to another cluster" in error_of(other, *command, "--control-plane")
-    assert ((other.spec.pki / "ca.key").read_bytes(), machine_states(other)) == (
+    assert ((other.spec.pki / "ca.key").read_bytes(), states(other)) == (
         key,
         {"other": "Ready"},
     )
-    assert list(machine_states(one)) == ["one", "three", "two"]
+    assert list(states(one)) == ["one", "three", "two"]
     other.pybernetes("down")
     other.pybernetes("up", env={VARIABLE: ""})
     other.pybernetes("up", env={VARIABLE: ""})
@@ -243,9 +231,13 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     assert not (two.data_dir / "backup-credentials.json").exists()
 
 
-def test_worker_recovers_from_certificates_that_expired_during_downtime(lab):
+def test_a_worker_renews_its_certificates_even_if_they_expired_during_downtime(lab):
     server, worker = lab.add("server"), lab.add("worker")
     form_cluster([server], [worker], "--certificate-lifetime=10s")
+    certificate = worker.spec.pki / "node-1.crt"
+    first = certificate.read_bytes()
+    until(lambda: certificate.read_bytes() != first)  # at half of its lifetime
+    assert issuer.is_issued_by(certificate, server.spec.pki / "ca.crt")
     worker.power_off()
     time.sleep(10)
     worker.boot()
@@ -253,23 +245,14 @@ def test_worker_recovers_from_certificates_that_expired_during_downtime(lab):
     assert server.kubectl("get", "--raw=/api/v1/nodes/worker/proxy/healthz") == "ok"
 
 
-def duration_s(machine, *arguments):
-    started_s = time.monotonic()
-    machine.pybernetes(*arguments)
-    return time.monotonic() - started_s
-
-
-def interrupt(machine, after_s, *arguments):
-    """Power off `after_s` seconds into a command; return whether it had succeeded by then."""
+def interrupt(machine, has_reached_step, *arguments):
+    """Run a command, and power the machine off as soon as the command has reached a step."""
     process = machine.start("pybernetes", *arguments)
-    try:
-        return process.wait(after_s) == 0
-    except subprocess.TimeoutExpired:
-        process.send_signal(signal.SIGKILL)
-        return False
-    finally:
-        machine.power_off()
-        machine.boot()
+    while not has_reached_step():
+        assert process.poll() in (None, 0)
+        time.sleep(0.01)  # `until` would miss the short steps
+    machine.power_off()
+    machine.boot()
 
 
 @pytest.mark.timeout(900)
@@ -279,26 +262,30 @@ def test_join_and_leave_can_be_retried_after_a_power_failure(lab):
     one.env["PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"] = f"{one.directory}/encryption.yaml"
     form_cluster([one, two], [], "--tls-san=api.example")
     one.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
-    token = one.pybernetes("token", "create", "--control-plane").strip()
+    token = new_token(one, control_plane=True)
     command = ("join", one.address, f"--token={token}", "--control-plane", RUNTIME)
-    join_s, leave_s = duration_s(three, *command), duration_s(three, "leave")
+    spec, store = one.spec, three.data_dir / "store-1"
 
-    joining = three.start("pybernetes", *command)
-    while b'"Joining"' not in (one.data_dir / local.ROSTER).read_bytes():
-        assert joining.poll() is None
-        time.sleep(0.01)
-    three.power_off()
-    three.boot()
+    def state():
+        machines = core.present(roster.saved_copy(spec)).values()
+        return next((each.state for each in machines if each.name == "three"), None)
+
+    interrupt(three, (three.data_dir / "cluster.json").exists, *command)
+    interrupt(three, state, *command)
     three.pybernetes("leave")
-    assert machine_states(two) == {"one": "Ready", "two": "Ready"}
+    assert states(two) == {"one": "Ready", "two": "Ready"}
 
-    for step in range(1, 11):
-        interrupt(three, join_s * step / 11, *command)
+    for in_join, in_leave in (
+        (state, lambda: state() != core.MEMBER),
+        ((store / MEMBER_FILE).exists, lambda: not (three.spec.run / "store-1.pid").exists()),
+        (lambda: state() == core.MEMBER, lambda: state() is None),
+    ):
+        interrupt(three, in_join, *command)
         three.pybernetes(*command)
         wait_until_ready(three, one, two, three)
         secret = three.kubectl_json("get", "secret/kept", "--tls-server-name=api.example")
         assert secret["data"] == {"key": "dmFsdWU="}
-        interrupt(three, leave_s * step / 11, "leave")
+        interrupt(three, in_leave, "leave")
         three.pybernetes("leave")
-        assert machine_states(two) == {"one": "Ready", "two": "Ready"}
+        assert states(two) == {"one": "Ready", "two": "Ready"}
         assert not three.spec.pki.exists()

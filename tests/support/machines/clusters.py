@@ -1,5 +1,6 @@
 """Forms a cluster of lab machines with the commands that a user runs, and gives it an image."""
 
+import json
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -7,7 +8,7 @@ from tests.support import image_layers
 from tests.support.image_layers import Entry, busybox, folder, layer, link
 from tests.support.python_image import shared_libraries
 
-from .machine import Machine
+from .machine import Machine, Word
 
 IMAGE = "busybox:lab"
 """The image is never pulled. Needs Debian's busybox-static."""
@@ -35,8 +36,29 @@ def form_cluster(
 def join(machine: Machine, through: Machine, *flags: str, control_plane: bool = False) -> str:
     """Join a machine with a new token of a control-plane machine; return the output of `join`."""
     role = ["--control-plane"] if control_plane else []
-    token = through.pybernetes("token", "create", *role).strip()
+    token = new_token(through, control_plane=control_plane)
     return machine.pybernetes("join", through.address, f"--token={token}", *role, RUNTIME, *flags)
+
+
+def new_token(machine: Machine, *, control_plane: bool = False) -> str:
+    """Create a join token on a control-plane machine."""
+    role = ["--control-plane"] if control_plane else []
+    return machine.pybernetes("token", "create", *role).strip()
+
+
+def error_of(machine: Machine, *arguments: Word) -> str:
+    """Return the error message of a `pybernetes` command that must fail."""
+    result = machine.attempt("pybernetes", *arguments)
+    assert (result.returncode, "Traceback" in result.stderr) == (1, False), (
+        result.stdout + result.stderr
+    )
+    return result.stderr
+
+
+def states(machine: Machine) -> dict[str, str]:
+    """Return the state of each machine by name, as `pybernetes status` reports it."""
+    machines = json.loads(machine.pybernetes("status", "--json"))["machines"]
+    return {each["name"]: each["state"] + " unfenced" * each["is_unfenced"] for each in machines}
 
 
 def wait_until_ready(through: Machine, *machines: Machine) -> None:
