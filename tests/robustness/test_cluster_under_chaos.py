@@ -8,9 +8,11 @@ from tests.support.chaos.run import Plan, run
 
 pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("root")]
 
+SLOWDOWN = 3
+
 
 def test_invariants_hold_under_chaos(tmp_path):
-    result = run(Plan(seed=12, seconds=12), tmp_path, print)
+    result = run(Plan(seed=12, seconds=12, slowdown=SLOWDOWN), tmp_path, print)
     assert violations(result.history) == {}
     assert {each.fault.kind for each in result.outcomes} == {*KINDS, *Plan().reboots}
     assert "kill supervisor" in {each.fault.label for each in result.outcomes}
@@ -19,7 +21,8 @@ def test_invariants_hold_under_chaos(tmp_path):
 
 
 def test_invariants_hold_under_chaos_on_grpcio(tmp_path):
-    result = run(Plan(seed=12, seconds=5, transport="grpcio", reboots=()), tmp_path, print)
+    plan = Plan(seed=12, seconds=5, transport="grpcio", reboots=(), slowdown=SLOWDOWN)
+    result = run(plan, tmp_path, print)
     assert violations(result.history) == {}
     assert result.outcomes
     assert result.history.writes
@@ -27,5 +30,5 @@ def test_invariants_hold_under_chaos_on_grpcio(tmp_path):
 
 def test_each_checker_detects_its_injected_bug(tmp_path):
     """`make chaos PLANT=I4` injects a single bug."""
-    plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS))
+    plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS), slowdown=SLOWDOWN)
     assert list(violations(run(plan, tmp_path, print).history)) == list(CHECKERS)

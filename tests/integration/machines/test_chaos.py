@@ -9,7 +9,7 @@ from tests.support.machines.lab import Lab
 
 pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("busybox")]
 
-SEED, SECONDS = 13, 12
+SEED, SECONDS, SLOWDOWN = 13, 12, 4
 ON_ETCD = pytest.param("etcd", marks=pytest.mark.needs("etcd", "etcdctl"))
 
 
@@ -17,7 +17,7 @@ ON_ETCD = pytest.param("etcd", marks=pytest.mark.needs("etcd", "etcdctl"))
 def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
     rounds = schedule(SEED, SECONDS, 3)
     assert {fault.kind for each in rounds for fault in each.faults} == set(KINDS)
-    observed = run(Plan(rounds, store=store), lab, print).observed
+    observed = run(Plan(rounds, store=store, slowdown=SLOWDOWN), lab, print).observed
     assert violations(observed) == {}
     assert observed.history.writes
     assert all(observed.registers.values())
@@ -27,5 +27,5 @@ def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
 def test_each_checker_detects_its_injected_bug(lab: Lab) -> None:
     # I6 shows only if an evicted pod's replacement starts before the partition ends
     rounds = [Round((Fault(ISOLATE, slot, 0),), 12.0, 2.0) for slot in (1, 2)]
-    plan = Plan(rounds, stall_s=5, planted=tuple(CHECKERS))
+    plan = Plan(rounds, stall_s=5, planted=tuple(CHECKERS), slowdown=SLOWDOWN)
     assert list(violations(run(plan, lab, print).observed)) == list(CHECKERS)

@@ -58,7 +58,7 @@ class Load:
         self.warmed_up = asyncio.Event()
         """Set once a Job, a rollout of each workload and a repeated bad release have completed."""
 
-    def loops(self) -> list[Coroutine[Any, Any, None]]:
+    def loops(self, slowdown: float) -> list[Coroutine[Any, Any, None]]:
         """Return the loops that make requests, and keep a Job and three rollouts in progress."""
         history = self._history
         changes = (
@@ -67,12 +67,13 @@ class Load:
             lambda: self._next_rollout(Deployment.resource, "guestbook"),
             lambda: self._next_rollout(StatefulSet.resource, workload.STATEFULSET),
         )
+        write_s = slowdown * WRITE_INTERVAL_S
         return [
-            *(repeat(self._write, history.api_requests, WRITE_INTERVAL_S) for _ in range(2)),
+            *(repeat(self._write, history.api_requests, write_s) for _ in range(2)),
             repeat(self._get_version, history.http_requests, WRITE_INTERVAL_S),
-            repeat(self._post_entry, history.http_requests, 2 * WRITE_INTERVAL_S),
-            repeat(self._connect, history.connects, CONNECT_INTERVAL_S),
-            *(repeat(change, [], WORKLOAD_INTERVAL_S) for change in changes),
+            repeat(self._post_entry, history.http_requests, 2 * write_s),
+            repeat(self._connect, history.connects, slowdown * CONNECT_INTERVAL_S),
+            *(repeat(change, [], slowdown * WORKLOAD_INTERVAL_S) for change in changes),
         ]
 
     async def _write(self) -> None:

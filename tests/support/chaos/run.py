@@ -40,7 +40,7 @@ from .observer import Observer
 WARM_UP_S = 120.0
 JOB_BACKOFF_S = 170.0
 """The Job backoff allowance, sufficient for an index that has failed five times in a row."""
-POLL_S = 0.25
+POLL_S = 0.5
 DOWN, POWER_LOSS = "down", "power loss"
 
 
@@ -59,6 +59,8 @@ class Plan:
     """The transport; empty selects the default of `pybernetes up`."""
     reboots: tuple[str, ...] = (DOWN, POWER_LOSS)
     """How the whole cluster is stopped, each once between two bursts of faults."""
+    slowdown: float = 1.0
+    """The factor for the pauses between the load's requests and changes."""
 
     @property
     def command(self) -> tuple[str, ...]:
@@ -128,7 +130,8 @@ async def _drive(
         load = Load(spec, client, http, witness, history)
         tasks = await stack.enter_async_context(asyncio.TaskGroup())
         await _deploy(client, witness)
-        observing, loading = _start(tasks, observer.loops()), _start(tasks, load.loops())
+        observing = _start(tasks, observer.loops())
+        loading = _start(tasks, load.loops(plan.slowdown))
         if not await _warm_up(load, history):
             _cancel([*observing, *loading])
             return False

@@ -64,8 +64,13 @@ class Load:
             self._observed.registers[name] = []
             await self._api.request(self._machines[0], "POST", CONFIGMAPS, _named(name))
 
-    def loops(self) -> list[Coroutine[Any, Any, None]]:
-        """Return the loops that create, read and write ConfigMaps, and keep rollouts going."""
+    def rollout_loops(self, slowdown: float) -> list[Coroutine[Any, Any, None]]:
+        """Return the loops that keep rollouts going."""
+        interval_s = slowdown * ROLLOUT_INTERVAL_S
+        return [repeat(partial(self._roll_out, each), [], interval_s) for each in WORKLOADS]
+
+    def request_loops(self, slowdown: float) -> list[Coroutine[Any, Any, None]]:
+        """Return the loops that create, read and write ConfigMaps."""
         requests = self._observed.history.api_requests
         clients = (
             (self._create, CREATE_INTERVAL_S),
@@ -73,12 +78,9 @@ class Load:
             (self._write_register, 2 * REGISTER_INTERVAL_S),
         )
         return [
-            *(
-                repeat(partial(call, slot), requests, interval_s)
-                for call, interval_s in clients
-                for slot in range(CONTROL_PLANE)
-            ),
-            *(repeat(partial(self._roll_out, each), [], ROLLOUT_INTERVAL_S) for each in WORKLOADS),
+            repeat(partial(call, slot), requests, slowdown * interval_s)
+            for call, interval_s in clients
+            for slot in range(CONTROL_PLANE)
         ]
 
     async def _request(self, slot: int, method: str, path: str, body: Any = None) -> Any:

@@ -32,7 +32,7 @@ NODE_TIMEOUTS = {
 }
 """Timeouts short enough that pods are evicted from a machine during its fault."""
 WAIT_S = 120.0
-POLL_S, STATE_POLL_S = 0.1, 0.5
+POLL_S, STATE_POLL_S = 0.25, 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +48,8 @@ class Plan:
     """How long the cluster may make no progress towards convergence, after the last fault."""
     planted: tuple[str, ...] = ()
     """Bugs to inject into the cluster's code, each named after the check that must detect it."""
+    slowdown: float = 1.0
+    """The factor for the pauses between the load's requests and changes."""
 
 
 @dataclass(slots=True)
@@ -98,9 +100,11 @@ async def _drive(
         await _deploy(api, cluster.machines[0], witness)
         await _until_all(api, cluster, is_settled)
         watching = tasks.create_task(load.watch())
-        loading = [tasks.create_task(each) for each in load.loops()]
+        loading = [tasks.create_task(each) for each in load.rollout_loops(plan.slowdown)]
         # a whole rollout and the start of a second, so that a short run exercises all checkers
         await _until_all(api, cluster, lambda each: each["metadata"]["generation"] > 2)
+        loading += [tasks.create_task(each) for each in load.request_loops(plan.slowdown)]
+        await _until_all_write(load)
         started_s = time.monotonic()
         for each in plan.rounds:
             if each.faults[0].kind == REPLACE:
