@@ -6,6 +6,7 @@ The releases are installed from this repository's history, with dependencies fro
 import json
 import subprocess
 import sys
+from functools import cache
 
 import pytest
 import yaml
@@ -25,12 +26,13 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
 
-FIRST, SECOND = RELEASES = ("8e5c40a", "a2a864b")
+FIRST, SECOND = "8e5c40a", "a2a864b"
 """The commits of two earlier releases.
 
 The first has no images, PVCs or CRDs; neither has multi-machine clusters.
 """
 THIRD, FOURTH = "2d5bf10", "5d10fb6"
+UV = (sys.executable, "-m", "uv", "-q")
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
 apiVersion: v1
@@ -70,19 +72,24 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 WIDGET = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: one}, spec: {size: 3}}"
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def release(request, tmp_path_factory):
-    """Install a release; return its name and the directory of its programs."""
-    name, directory = request.param, tmp_path_factory.mktemp(request.param)
-    source, venv, uv = directory / "source", directory / "venv", (sys.executable, "-m", "uv", "-q")
-    for command in (
-        ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", directory / "source.tar", name),
-        ("tar", "-xf", "source.tar"),
-        (*uv, "venv", "--python", sys.executable, venv),
-        (*uv, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source),
-    ):
-        subprocess.run(command, cwd=directory, check=True)
-    return name, venv / "bin"
+@pytest.fixture(scope="module")
+def install(tmp_path_factory):
+    """A function that installs a release once, and returns the directory of its programs."""
+
+    @cache
+    def programs(name):
+        directory = tmp_path_factory.mktemp(name)
+        source, venv = directory / "source", directory / "venv"
+        for command in (
+            ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name),
+            ("tar", "-xf", "source.tar"),
+            (*UV, "venv", "--python", sys.executable, venv),
+            (*UV, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source),
+        ):
+            subprocess.run(command, cwd=directory, check=True)
+        return venv / "bin"
+
+    return programs
 
 
 def create(machine, text):
@@ -126,24 +133,30 @@ def files_of(machine):
     return {each: (each.stat().st_size, each.stat().st_mtime_ns) for each in paths}
 
 
-def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, release):
-    name, old_bin = release
+def assert_is_refused(old_bin, machine):
+    files, data_dir_flag = files_of(machine), f"--data-dir={machine.data_dir}"
+    for command in (["up"], ["down"], ["down", "--purge"], ["status"]):
+        refused = machine.attempt(old_bin / "pybernetes", *command, data_dir_flag)
+        assert (refused.returncode, "has format 2" in refused.stderr) == (1, True), refused
+    assert files_of(machine) == files
+
+
+def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, install):
+    old_bin = install(SECOND)
     first, second, third = lab.add("one"), lab.add("two"), lab.add("three", subnet=1)
     data_dir_flag, current_bin = f"--data-dir={first.data_dir}", first.bin
     first.bin = old_bin
     first.pybernetes("up", data_dir_flag, RUNTIME, "--nodes=2")
-    kinds = "deployments,services,secrets,configmaps"
+    kinds = "deployments,services,secrets,configmaps,pvc,pv,crd,widgets"
     create(first, OBJECTS)
     deploy(first, "on-host", "not-loaded", "exec sleep 3600")
-    if name == SECOND:
-        load_busybox(first)
-        create(first, CRD_AND_PVC)
-        first.kubectl("wait", "crd/widgets.example.com", "--for=condition=Established")
-        create(first, WIDGET)
-        deploy(first, "web", IMAGE, SERVE)
-        deploy(first, "db", IMAGE, "exec sleep 3600", pvc="data")
-        first.kubectl("exec", "deployment/db", "--", "sh", "-c", "echo kept > /data/file")
-        kinds += ",pvc,pv,crd,widgets"
+    load_busybox(first)
+    create(first, CRD_AND_PVC)
+    first.kubectl("wait", "crd/widgets.example.com", "--for=condition=Established")
+    create(first, WIDGET)
+    deploy(first, "web", IMAGE, SERVE)
+    deploy(first, "db", IMAGE, "exec sleep 3600", pvc="data")
+    first.kubectl("exec", "deployment/db", "--", "sh", "-c", "echo kept > /data/file")
     before = contents(first, kinds)
 
     first.bin = current_bin
@@ -156,14 +169,9 @@ def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, rel
         (["  default/on", "host"], "'not-loaded'")
     ]
     assert contents(first, kinds) == before
-    if name == SECOND:
-        until(lambda: volume_data(first), "kept\n")
-        previous = ("kubectl", "logs", "deployment/db", "--previous")
-        until(lambda: first.attempt(*previous).returncode, 0)  # the old supervisor removed nothing
-    else:
-        load_busybox(first)
-        deploy(first, "web", IMAGE, SERVE)
-        before = contents(first, kinds)
+    until(lambda: volume_data(first), "kept\n")
+    previous = ("kubectl", "logs", "deployment/db", "--previous")
+    until(lambda: first.attempt(*previous).returncode, 0)  # the old supervisor removed nothing
     for machine in (second, third):
         join(machine, first, control_plane=True)
         load_busybox(machine)
@@ -180,20 +188,15 @@ def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, rel
     deploy(third, "new", IMAGE, "exec sleep 3600")
 
     first.boot()
-    files = files_of(first)
-    for command in (["up"], ["down"], ["down", "--purge"], ["status"]):
-        refused = first.attempt(old_bin / "pybernetes", *command, data_dir_flag)
-        assert (refused.returncode, "has format 2" in refused.stderr) == (1, True), refused
-    assert files_of(first) == files
+    assert_is_refused(old_bin, first)
     first.pybernetes("up")
-    if name == SECOND:
-        until(lambda: volume_data(first), "kept\n")
+    until(lambda: volume_data(first), "kept\n")
     machines = json.loads(first.pybernetes("status", "--json"))["machines"]
     assert sorted(each["name"] for each in machines) == ["node-1", "three", "two"]
 
 
-def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, release):
-    _, old_bin = release
+def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, install):
+    old_bin = install(FIRST)
     first, second = lab.add("one"), lab.add("two")
     first.pybernetes("up", f"--data-dir={first.data_dir}", RUNTIME, "--stores=3", bin=old_bin)
     create(first, OBJECTS)
@@ -207,12 +210,15 @@ def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, releas
     first.pybernetes("up", "--multi-machine")
     join(second, first, control_plane=True)
     assert contents(second, "services,secrets") == before
+    first.power_off()
+    first.boot()
+    assert_is_refused(old_bin, first)
 
 
-@pytest.mark.parametrize("release", [*RELEASES, THIRD], indirect=True)
-def test_up_replaces_the_services_of_a_running_release(lab, release):
+@pytest.mark.parametrize("release", [FIRST, SECOND, THIRD])
+def test_up_replaces_the_services_of_a_running_release(lab, install, release):
     machine = lab.add("one")
-    machine.pybernetes("up", f"--data-dir={machine.data_dir}", RUNTIME, bin=release[1])
+    machine.pybernetes("up", f"--data-dir={machine.data_dir}", RUNTIME, bin=install(release))
     create(machine, OBJECTS)
     deploy(machine, "web", "not-loaded", "exec python3 -m http.server 8000")
     address = machine.kubectl_json("get", "service/web")["spec"]["clusterIP"]
@@ -225,8 +231,7 @@ def test_up_replaces_the_services_of_a_running_release(lab, release):
     until(machine.pids, set())
 
 
-@pytest.mark.parametrize("release", [FOURTH], indirect=True)
-def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab, release):
+def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab, install):
     def field(machine, name, path):
         return machine.kubectl("get", name, f"-o=jsonpath={{{path}}}")
 
@@ -243,7 +248,7 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
         return contents(machine, kinds), last["revision"], last["failure"], size
 
     one, two = lab.add("one"), lab.add("two")
-    current_bin, one.bin = one.bin, release[1]
+    current_bin, one.bin = one.bin, install(FOURTH)
     one.pybernetes("up", RUNTIME, "--node-cpu=1500m")
     load_busybox(one)
     create(one, f"{OBJECTS}---{CRD_AND_PVC}---\n{yaml.safe_dump_all(crds())}")
@@ -279,13 +284,12 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
     assert stored(two) == before
 
 
-@pytest.mark.parametrize("release", [FOURTH], indirect=True)
-def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, release):
-    machine = lab.add("one")
-    machine.pybernetes("up", RUNTIME, "--images=always", bin=release[1])
+def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, install):
+    machine, old_bin = lab.add("one"), install(FOURTH)
+    machine.pybernetes("up", RUNTIME, "--images=always", bin=old_bin)
     (path := machine.directory / "busybox.tar").write_bytes(busybox_archive())
-    machine.pybernetes("load", path, bin=release[1])
-    machine.pybernetes("down", bin=release[1])
+    machine.pybernetes("load", path, bin=old_bin)
+    machine.pybernetes("down", bin=old_bin)
     (machine.data_dir / "images" / "boot").write_text("an earlier one")
     assert machine.pybernetes("images", "prune") == "Freed 0.0 MB\n"
     machine.pybernetes("up")
