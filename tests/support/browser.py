@@ -19,13 +19,15 @@ _FLAGS = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 1
 
 @contextmanager
 def chromium() -> Iterator[Browser]:
-    """Run Chromium from the PATH. While it runs, this thread cannot call `asyncio.run`."""
+    """Run Chromium from the PATH. While it runs, this thread cannot call `asyncio.run`.
+
+    Its headless shell is preferred: a tab costs less than half the CPU time there.
+    """
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     expect.set_options(timeout=WAIT_MS)
     with (
         sync_playwright() as playwright,
-        playwright.chromium.launch(
-            executable_path=shutil.which("chromium"), args=_FLAGS
-        ) as browser,
+        playwright.chromium.launch(executable_path=program, args=_FLAGS) as browser,
     ):
         yield browser
 
@@ -62,13 +64,12 @@ def press(within: Page | Locator, name: str) -> None:
     within.get_by_role("button", name=name, exact=True).click()
 
 
-def accessibility_violations(page: Page) -> list[str]:
-    """Return the violations of axe's default rules on the page."""
+def accessibility_violations(page: Page, **axe_options: object) -> list[str]:
+    """Return the violations of axe's rules on the page; without options, of its default rules."""
     if not page.evaluate("'axe' in window"):
         page.evaluate(AXE.read_text())
-    violations = page.evaluate(
-        "axe.run({resultTypes: ['violations'], preload: false}).then(it => it.violations)"
-    )
+    options = {"resultTypes": ["violations"], "preload": False, **axe_options}
+    violations = page.evaluate("options => axe.run(options).then(it => it.violations)", options)
     return [
         f"{rule['id']}: {node['html']}: {node['failureSummary']}"
         for rule in violations

@@ -32,10 +32,13 @@ VIEWS = {
     "yaml": ("#/object/services/shop/catalog?tab=yaml", ".finding"),
 }
 """Each view's URL, and an element that it has once it is loaded."""
-APPEARANCES = [
-    "light",
-    *(pytest.param(each, marks=pytest.mark.long) for each in ("dark", "narrow")),
-]
+COLOUR_RULES = ["color-contrast", "link-in-text-block"]
+APPEARANCES = {
+    "light": ("light", 1280, {}),
+    "dark": ("dark", 1280, {"runOnly": COLOUR_RULES}),
+    "narrow": ("light", 375, {"rules": {rule: {"enabled": False} for rule in COLOUR_RULES}}),
+}
+"""Colour scheme, width, and the options that limit axe to what differs from "light"."""
 
 pytestmark = [pytest.mark.needs("root", "ip", "kubectl", "chromium"), pytest.mark.timeout(300)]
 
@@ -75,10 +78,15 @@ def profile(console: Console) -> Iterator[BrowserContext]:
 
 
 @pytest.fixture
-def page(profile: BrowserContext, console: Console) -> Iterator[Page]:
-    with checked_tab(profile, console.origin) as page:
-        page.goto("/")
-        yield page
+def tab(profile: BrowserContext, console: Console) -> Iterator[Page]:
+    with checked_tab(profile, console.origin) as tab:
+        yield tab
+
+
+@pytest.fixture
+def page(tab: Page) -> Page:
+    tab.goto("/")
+    return tab
 
 
 def finding(page: Page, fault: str) -> Locator:
@@ -117,23 +125,23 @@ def test_the_health_view_has_one_finding_for_each_fault(page: Page) -> None:
 
 @pytest.mark.needs("axe")
 @pytest.mark.parametrize("view", VIEWS)
-@pytest.mark.parametrize("look", APPEARANCES)
-def test_a_view_is_accessible_and_fits_the_screen(page: Page, view: str, look: str) -> None:
+def test_a_view_is_accessible_and_fits_the_screen(tab: Page, view: str) -> None:
     url, loaded = VIEWS[view]
-    width = 375 if look == "narrow" else 1280
-    page.set_viewport_size({"width": width, "height": 800})
-    page.emulate_media(color_scheme="dark" if look == "dark" else "light", reduced_motion="reduce")
-    page.goto(url)
-    expect(page.locator(loaded).first).to_be_attached()
-    if directory := os.environ.get("SCREENSHOTS"):
-        page.screenshot(path=f"{directory}/{view}-{look}.png", full_page=True)
-    assert accessibility_violations(page) == []
-    assert page.evaluate("document.documentElement.scrollWidth") <= width
+    tab.goto(url)
+    for look, (scheme, width, axe_options) in APPEARANCES.items():
+        tab.set_viewport_size({"width": width, "height": 800})
+        tab.emulate_media(color_scheme=scheme, reduced_motion="reduce")
+        tab.evaluate("new Promise(done => requestAnimationFrame(() => setTimeout(done)))")
+        expect(tab.locator(loaded).first).to_be_attached()
+        if directory := os.environ.get("SCREENSHOTS"):
+            tab.screenshot(path=f"{directory}/{view}-{look}.png", full_page=True)
+        assert accessibility_violations(tab, **axe_options) == [], look
+        assert tab.evaluate("document.documentElement.scrollWidth") <= width, look
 
 
-def test_the_logs_of_replicas_are_merged_in_time_order(page: Page) -> None:
-    page.goto(VIEWS["logs"][0])
-    lines = page.get_by_role("log").locator("span")
+def test_the_logs_of_replicas_are_merged_in_time_order(tab: Page) -> None:
+    tab.goto(VIEWS["logs"][0])
+    lines = tab.get_by_role("log").locator("span")
     until(lambda: len({each.split()[1] for each in lines.all_text_contents()}), 2)
     times = [each.split()[0] for each in lines.all_text_contents()]
     assert times == sorted(times)
