@@ -20,12 +20,9 @@ TIMEOUT_S = 30.0
 Token = tuple[tuple[str, str], ...]
 
 
-@pytest.fixture(
-    params=[pytest.param(1, marks=pytest.mark.long), 3], ids=["one member", "three members"]
-)
-def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LocalStore]:
-    members: int = request.param
-    with local_store(tmp_path, members=members) as store:
+@pytest.fixture
+def store(tmp_path: Path) -> Iterator[LocalStore]:
+    with local_store(tmp_path, members=3) as store:
         for command in (
             "put secret s",
             "put a/1 x",

@@ -38,6 +38,8 @@ def backup(store: LocalStore, tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("backup") / "saved"
     output = run_snapshot("save", f"--endpoint={store.members[1].listen}", str(path))
     assert output.startswith("saved revision 22, 6 keys, ")
+    LocalStore(store.members[:1]).etcdctl("snapshot", "save", str(path.with_name("by-etcdctl")))
+    store.etcdctl("put", "later", "is not in it")
     return path
 
 
@@ -55,11 +57,8 @@ def restore(store: LocalStore, backup: Path, *flags: str) -> None:
 
 
 @pytest.mark.quick
-def test_etcdctl_and_snapshot_save_produce_equal_backups(
-    store: LocalStore, backup: Path, tmp_path: Path
-) -> None:
-    saved = tmp_path / "saved"
-    LocalStore(store.members[:1]).etcdctl("snapshot", "save", str(saved))
+def test_etcdctl_and_snapshot_save_produce_equal_backups(backup: Path) -> None:
+    saved = backup.with_name("by-etcdctl")
     own_status, etcdctl_status = (
         json.loads(run_snapshot("status", "--json", str(path))) for path in (backup, saved)
     )
@@ -73,7 +72,6 @@ def test_etcdctl_and_snapshot_save_produce_equal_backups(
 def test_restored_cluster_resumes_from_the_backup(
     store: LocalStore, backup: Path, tmp_path: Path, members: int
 ) -> None:
-    store.etcdctl("put", "later", "is not in it")
     with local_store(tmp_path, members=members, start=False) as restored:
         restore(restored, backup)
         restored.start()

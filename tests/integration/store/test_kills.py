@@ -22,7 +22,7 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, Member, local_store
 from tests.support.waiting import until
 
-WRITERS = 6
+WRITERS, WRITES = 6, 60
 TIMEOUT_S = 8.0
 UNKNOWN_OUTCOME_CODES = (
     grpc.StatusCode.UNAVAILABLE,
@@ -102,22 +102,28 @@ def load(store: LocalStore) -> Iterator[list[Writer]]:
             thread.join()
 
 
-def write_for(seconds: float) -> None:
-    time.sleep(seconds)  # the writers run in the meantime
+def wait_for_writes(writers: list[Writer]) -> None:
+    """Wait until the writers have had WRITES more acknowledgements, or have seen a fault."""
+    target = sum(each.acknowledgements for each in writers) + WRITES
+    until(
+        lambda: (
+            sum(each.acknowledgements for each in writers) >= target
+            or any(each.faults for each in writers)
+        )
+    )
 
 
 def check(store: LocalStore, writers: list[Writer]) -> None:
     """Every member has every acknowledged write, and all have the same history."""
     assert [fault for writer in writers for fault in writer.faults] == []
-    assert sum(writer.acknowledgements for writer in writers) > 50
     for member in store.running():
         with grpc.insecure_channel(member.listen) as channel:
             kv = pb_grpc.KVStub(channel)
             for writer in writers:
                 kvs = kv.Range(pb.RangeRequest(key=writer.key), timeout=TIMEOUT_S).kvs
-                number = int(kvs[0].value)
+                number, version = (int(kvs[0].value), kvs[0].version) if kvs else (0, 0)
                 assert writer.acknowledged <= number <= writer.sent
-                assert kvs[0].version == number, "a write happened twice"
+                assert version == number, "a write happened twice"
     assert len({hash_of(member) for member in store.running()}) == 1
 
 
@@ -134,10 +140,10 @@ def test_single_member_killed_repeatedly_loses_no_writes(tmp_path: Path) -> None
         (member,) = store.members
         with load(store) as writers:
             for _ in range(4):
-                write_for(0.7)
+                wait_for_writes(writers)
                 member.kill()
                 store.start()
-            write_for(0.7)
+            wait_for_writes(writers)
         check(store, writers)
 
 
@@ -145,14 +151,14 @@ def test_leader_killed_under_load_is_replaced_without_data_loss(tmp_path: Path) 
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
             for _ in range(3):
-                write_for(1)
+                wait_for_writes(writers)
                 leader = store.leader()
                 leader.kill()
                 store.wait_for_leader(store.running())
-                write_for(1)
+                wait_for_writes(writers)
                 leader.start()
                 store.leader()
-            write_for(1)
+            wait_for_writes(writers)
         check(store, writers)
 
 
@@ -160,14 +166,14 @@ def test_all_members_killed_at_once_lose_nothing(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
             for _ in range(3):
-                write_for(1)
+                wait_for_writes(writers)
                 for member in store.members:
                     assert member.process is not None
                     member.process.send_signal(signal.SIGKILL)
                 for member in store.members:
                     member.kill()
                 store.start()
-            write_for(1)
+            wait_for_writes(writers)
         check(store, writers)
 
 
@@ -175,14 +181,14 @@ def test_frozen_leader_is_replaced_and_serves_no_stale_reads(tmp_path: Path) -> 
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
             for _ in range(2):
-                write_for(1)
+                wait_for_writes(writers)
                 frozen = store.leader()
                 frozen.pause()
                 others = [member for member in store.members if member is not frozen]
                 store.wait_for_leader(others)
-                write_for(1)
+                wait_for_writes(writers)
                 frozen.resume()
-                write_for(0.5)
+                wait_for_writes(writers)
         check(store, writers)
 
 
@@ -192,10 +198,10 @@ def test_member_with_lost_data_catches_up_when_added_again(
 ) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
-            write_for(1)
+            wait_for_writes(writers)
             follower = next(member for member in store.members if member is not store.leader())
             follower.kill()
-            write_for(1)
+            wait_for_writes(writers)
             shutil.rmtree(follower.directory)
             (id,) = (
                 line.split(", ")[0]
@@ -205,7 +211,7 @@ def test_member_with_lost_data_catches_up_when_added_again(
             store.etcdctl("member", "remove", id)
             store.join("again")
             store.leader()
-            write_for(1)
+            wait_for_writes(writers)
         check(store, writers)
 
 
@@ -219,7 +225,7 @@ def test_leases_expire_after_a_leader_change_but_not_early(tmp_path: Path) -> No
             lease = pb_grpc.LeaseStub(channel).LeaseGrant(grant, timeout=TIMEOUT_S)
             request = pb.PutRequest(key=b"mortal", value=b"v", lease=lease.ID)
             pb_grpc.KVStub(channel).Put(request, timeout=TIMEOUT_S)
-        write_for(ttl_s - 1.5)
+        time.sleep(ttl_s - 1.5)
         leader.kill()
         follower = store.leader()
         with grpc.insecure_channel(follower.listen) as channel:

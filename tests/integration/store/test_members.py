@@ -3,7 +3,6 @@
 import json
 import shutil
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -21,6 +20,7 @@ pytestmark = pytest.mark.needs("etcdctl")
 
 TIMEOUT_S = 10.0
 EXIT_TIMEOUT_S = 20.0
+WRITE_PAUSE_S = 0.005
 
 
 def members_by_name(store: LocalStore, by: Member | None = None) -> dict[str, pb.Member]:
@@ -49,6 +49,14 @@ def has_key(member: Member, key: bytes) -> bool:
     return bool(response.count)
 
 
+def lost(member: Member, acknowledged: list[int]) -> set[int]:
+    """Return the acknowledged background writes that a member does not have."""
+    with member.channel() as channel:
+        request = pb.RangeRequest(key=b"w/", range_end=b"w0")
+        kvs = pb_grpc.KVStub(channel).Range(request, timeout=TIMEOUT_S).kvs
+    return set(acknowledged) - {int(each.key.removeprefix(b"w/")) for each in kvs}
+
+
 def try_promote(channel: grpc.Channel, id: int) -> bool:
     """Try to promote a learner; return False if it is not yet in sync with the leader."""
     request = pb.MemberPromoteRequest(ID=id)
@@ -67,11 +75,11 @@ def background_writes(member: Member) -> Iterator[list[int]]:
         with member.channel() as channel:
             kv = pb_grpc.KVStub(channel)
             number = 0
-            while not stop.is_set():
+            while not stop.wait(WRITE_PAUSE_S):
                 try:
                     kv.Put(pb.PutRequest(key=b"w/%d" % number), timeout=TIMEOUT_S)
                 except grpc.RpcError:
-                    time.sleep(0.02)
+                    stop.wait(0.02)
                 else:
                     acknowledged.append(number)
                 number += 1
@@ -108,12 +116,11 @@ def test_growing_to_three_members_and_back_loses_no_writes(tmp_path: Path) -> No
             count_at_one = len(acknowledged)
             until(lambda: len(acknowledged) > count_at_one + 50)
         assert list(members_by_name(store)) == [first.name]
-        lost = [number for number in acknowledged if not has_key(first, b"w/%d" % number)]
-        assert lost == []
+        assert lost(first, acknowledged) == set()
         first.kill()
         first.start()
         store.wait_for_leader([first])
-        assert all(has_key(first, b"w/%d" % number) for number in acknowledged)
+        assert lost(first, acknowledged) == set()
 
 
 def test_removing_the_leader_of_two_leaves_a_working_member(tmp_path: Path) -> None:

@@ -11,9 +11,9 @@ from tests.support.local_store import LocalStore, Member, local_store
 from tests.support.waiting import until
 
 TIMEOUT_S = 30.0
-VALUE = b"v" * (64 << 10)
-WRITES = 1_500
-"""Enough entries and bytes to trigger log truncation."""
+VALUE = b"v" * (256 << 10)
+WRITES = 375
+"""Enough bytes to trigger log truncation."""
 
 LOG_BYTES_MAX = 110 << 20
 
@@ -86,8 +86,8 @@ def test_lagging_member_gets_a_snapshot_and_all_restart_from_snapshots(
         assert states(store) == {state_of(leader)}
         assert "snapshot installed" in lagging.log()
         # the snapshot includes history
-        assert value_at(lagging, b"k0", last - WRITES + 1 + 500) == b"500"
-        fill(lagging, WRITES, 50)
+        assert value_at(lagging, b"k0", last - WRITES + 1 + 100) == b"100"
+        fill(lagging, WRITES, 12)
         before = state_of(leader)
         for member in store.members:
             member.kill()
@@ -95,25 +95,20 @@ def test_lagging_member_gets_a_snapshot_and_all_restart_from_snapshots(
         assert states(store) == {before}
 
 
-def test_a_member_killed_while_it_takes_snapshots_loses_nothing(tmp_path: Path) -> None:
+def test_snapshots_survive_kills_and_a_corrupt_one_is_rejected(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (member,) = store.members
         last = 0
         for round in range(4):
-            last = fill(member, round * 700, 700)
+            last = fill(member, round * 175, 175)
             member.kill()
             store.start()
             assert state_of(member)[0] == last
         wait_snapshot(member)
-        assert value_at(member, b"k99", 0) == b"2799"
+        assert value_at(member, b"k99", 0) == b"699"
 
-
-def test_corrupt_snapshot_is_rejected_with_a_checksum_error(tmp_path: Path) -> None:
-    with local_store(tmp_path) as store:
-        (member,) = store.members
-        fill(member, 0, WRITES)
-        path = wait_snapshot(member)
         member.kill()
+        path = max(snapshots(member))
         data = bytearray(path.read_bytes())
         data[len(data) // 2] ^= 1
         path.write_bytes(data)

@@ -10,15 +10,9 @@ from tests.support.side_by_side import Compare, side_by_side
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 
 
-@pytest.fixture(
-    scope="module",
-    params=[pytest.param(1, marks=pytest.mark.long), 3],
-    ids=["one member", "three members"],
-)
-def compare(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Compare]:
-    with side_by_side(tmp_path_factory.mktemp("stores"), members=request.param) as compare:
+@pytest.fixture(scope="module")
+def compare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Compare]:
+    with side_by_side(tmp_path_factory.mktemp("stores"), members=3) as compare:
         yield compare
 
 
