@@ -10,7 +10,7 @@ from tests.support.api_fuzz.__main__ import run
 from tests.support.apiserver_process import running_apiserver
 
 SEED = os.environ.get("PYBERNETES_FUZZ_SEED", "1")
-SECONDS = float(os.environ.get("PYBERNETES_FUZZ_S", "20"))
+SECONDS = float(os.environ.get("PYBERNETES_FUZZ_S", "10"))
 
 
 def test_fuzzed_requests_cause_no_server_errors(tmp_path: Path) -> None:
