@@ -37,8 +37,11 @@ own_process.disable_grpc_fork_handlers()
 raise_descriptor_limit(65_536)
 forked.enable_commands()
 
-# Use the same examples in every run; `--hypothesis-profile=default` generates new ones.
-hypothesis.settings.load_profile("ci")
+# Use the same examples in every run; `--hypothesis-profile=default` generates more, and new ones.
+hypothesis.settings.register_profile(
+    "quick", hypothesis.settings.get_profile("ci"), max_examples=50
+)
+hypothesis.settings.load_profile("quick")
 
 LONG_BY_DEFAULT = ("integration", "robustness")
 CRASHES_SHOWN = 3

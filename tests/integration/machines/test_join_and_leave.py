@@ -41,7 +41,7 @@ ENCRYPTION = {
 }
 
 
-def call(machine, server, method, request):
+def call(machine, server, method, request, retry_s=30):
     """Return the response of the Machines service, or the reason of its error."""
 
     async def send():
@@ -49,7 +49,7 @@ def call(machine, server, method, request):
             local.own_server(server.spec), server.spec.pki / "ca.crt"
         ) as client:
             try:
-                return await client.call(getattr(client.stub, method), request, 30)
+                return await client.call(getattr(client.stub, method), request, retry_s)
             except ApiError as error:
                 return error.reason
 
@@ -225,6 +225,9 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     assert [each["state"] for each in machines if each["name"] == "two"] == ["Ready"]
     assert not one.kubectl_json("get", "node/two")["spec"].get("unschedulable")
     one.pybernetes("remove", "three")
+    request = pb.LeaveRequest(secret=local.secret(two.spec))
+    assert call(two, two, "Leave", request, retry_s=0) == "ServiceUnavailable"
+    assert states(one)["two"] == "Ready"
     (two.data_dir / "backup-credentials.json").touch()
     (two.data_dir / "replaced.1").mkdir()
     assert "replaced.1 still has keys" in two.pybernetes("leave")
