@@ -9,8 +9,7 @@ from pybernetes.rpc.routes import v1_pb2_grpc as pb_grpc
 
 from .core.balancer import Load
 from .core.outliers import Outliers
-from .core.pages import page
-from .core.table import Route
+from .core.table import Route, page
 from .relay.listeners import Listeners
 
 BACKENDS_SHOWN_MAX = 100

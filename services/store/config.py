@@ -7,8 +7,7 @@ from pybernetes.component.config import option
 from pybernetes.primitives.dataclass import dataclass
 
 from .core.check import REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX, Limits
-from .core.compaction import Compaction, compaction
-from .core.durations import parse_duration
+from .core.compaction import Compaction, compaction, parse_duration
 
 REQUEST_BYTES_CEILING = 32 << 20
 """The largest request that members can exchange in one message."""

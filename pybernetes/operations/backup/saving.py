@@ -3,25 +3,30 @@
 import asyncio
 import os
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, closing, nullcontext
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, nullcontext
 from dataclasses import replace
-from typing import IO
+from typing import IO, Any
+
+import grpc
 
 import pybernetes
-from pybernetes.cluster import run_dir, store_data
+from pybernetes.cluster import plan, run_dir, store_data
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 from pybernetes.services.nodeagent.uninterrupted import in_thread
 from pybernetes.services.store.backup.offline import Replayed, replay
 from pybernetes.services.store.core.state import State
 from pybernetes.services.store.storage.directory import WrongDirectory
 
-from . import archive, control_plane, engine_images, etcd, freezing, outside, parts, stores
+from . import archive, control_plane, engine_images, etcd, outside, parts, stores
 from .archive import Manifest
 from .destinations import SUFFIX, Destination
 from .relocation import ENCRYPTED
@@ -74,7 +79,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
     state = read_offline(spec).state if is_down and spec.stores else None
 
     async def copy(content: _Content) -> tuple[int, float]:
-        async with nullcontext(0) if is_down else freezing.frozen(spec) as paused:
+        async with nullcontext(0) if is_down else frozen(spec) as paused:
             started_s = time.monotonic()  # it may have waited for another save
             await _copy_keys(spec, content, state)
             with closing(parts.packed("volumes", spec.data_dir)) as frames:
@@ -227,3 +232,32 @@ def _pages(keys: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
             page, size = [], 0
     if page:
         yield page
+
+
+@asynccontextmanager
+async def frozen(spec: ClusterSpec) -> AsyncIterator[int]:
+    """Keep the local PVs unchanged for a block; yield the number of paused containers.
+
+    Raises ClusterError, also after the block if a node has not kept its PVs unchanged.
+    """
+    async with AsyncExitStack() as stack:  # always in one order, so two saves cannot deadlock
+        yield sum([await stack.enter_async_context(_node(spec, n)) for n in spec.node_numbers])
+
+
+@asynccontextmanager
+async def _node(spec: ClusterSpec, number: int) -> AsyncIterator[int]:
+    administrator = TlsFiles.of_admin(spec.pki)
+    async with dial(plan.node_process(spec, number).health, administrator) as channel:
+        call: Any = pb_grpc.NodeAgentStub(channel).Freeze()
+        try:
+            yield (await call.read()).containers
+            await call.done_writing()
+            await call.read()
+        except grpc.RpcError as error:
+            cause = error.details()
+            if error.code() == grpc.StatusCode.UNIMPLEMENTED:
+                cause = "it runs an earlier version; run `pybernetes up`"
+            text = f"cannot keep the volumes of {spec.node_name(number)} unchanged: {cause}"
+            raise ClusterError(text) from None
+        finally:
+            call.cancel()

@@ -19,7 +19,7 @@ from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up
-from . import config, containerd, release
+from . import config, release
 
 SETTINGS = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
@@ -73,7 +73,7 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
             "mounts": [each.flag for each in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, log)),
             "kubelet": kubelets[index],
-            "registries": [*containerd.registries(cluster.containerd_config_patches)[:2]],
+            "registries": [*config.registries(cluster.containerd_config_patches)[:2]],
         }
         for index, node in enumerate(cluster.nodes)
     ]

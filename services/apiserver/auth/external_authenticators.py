@@ -7,10 +7,12 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import durations
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.memo import BoundedCache
 
 from ..core import trees
 from ..core.auth import jwt_settings
@@ -21,8 +23,35 @@ from .authn import Identified, TokenAuthenticator
 from .expressions import compiled
 from .kubeconfig import webhook
 from .openid_tokens import ALGORITHMS, OpenIdTokens
-from .token_cache import TokenCache
 from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook
+
+TOKEN_TTL_S: Final = 10.0
+
+_Key = tuple[str, tuple[str, ...]]
+"""A token and its audiences."""
+
+
+class TokenCache:
+    """Caches the successful results of another authenticator for a short time.
+
+    Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/token/cache.
+    """
+
+    def __init__(self, inner: TokenAuthenticator, clock: Clock) -> None:
+        self._inner = inner
+        self._clock = clock
+        self._cache: BoundedCache[_Key, tuple[Identified, float]] = BoundedCache()
+
+    async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+        """Authenticate a token. Raises Unauthorized; failures are not cached."""
+        key, now_s = (token, tuple(audiences)), self._clock.monotonic_s()
+        cached = self._cache.get(key)
+        if cached is None or now_s >= cached[1]:
+            identity = await self._inner.identify(token, audiences)
+            if identity is None:
+                return None
+            cached = self._cache.put(key, (identity, now_s + TOKEN_TTL_S))
+        return cached[0]
 
 
 class ReloadedTokens:

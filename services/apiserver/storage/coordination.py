@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
+from pybernetes.formats.prometheus import merged, with_worker_label
 from pybernetes.machinery.errors import Timeout
 
-from ..core.worker_metrics import merged, with_worker_label
 from .cache import Caches
 
 ADMISSION_GROUP: Final = "admissionregistration.k8s.io"

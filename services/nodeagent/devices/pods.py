@@ -15,6 +15,7 @@ from pybernetes.api.core_v1 import Container, Pod, ResourceStatus
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
+from pybernetes.linux.files import replace_file
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.rules import device_claims
@@ -27,11 +28,39 @@ from ..core.devices.health import UNKNOWN, DeviceKey, Health, PreparedDevice, st
 from ..core.devices.requests import requests
 from ..core.pods.environment import ConfigError
 from ..uninterrupted import in_thread
-from . import checkpoint
-from .checkpoint import Prepared
 from .drivers import Drivers
 from .plugin_socket import PluginSocket
 from .slices import PublishedSlices
+
+
+class Prepared(msgspec.Struct, frozen=True, kw_only=True):
+    """A ResourceClaim for which NodePrepareResources has been requested."""
+
+    namespace: str
+    name: str
+    uid: str
+    drivers: tuple[str, ...]
+    pods: tuple[str, ...]
+    """UIDs of the pods on this node that use the claim."""
+    devices: tuple[PreparedDevice, ...] = ()
+
+
+def read_checkpoint(directory: Path) -> dict[str, Prepared]:
+    """Return all checkpoint entries, by claim UID."""
+    paths = sorted(directory.glob("*.json")) if directory.is_dir() else ()
+    entries = (msgspec.json.decode(path.read_bytes(), type=Prepared) for path in paths)
+    return {each.uid: each for each in entries}
+
+
+def write_checkpoint(directory: Path, entry: Prepared) -> None:
+    """Write an entry atomically, or remove it if no pod is left."""
+    path = directory / f"{entry.uid}.json"
+    if not entry.pods:
+        path.unlink(missing_ok=True)
+        return
+    directory.mkdir(exist_ok=True)
+    replace_file(path, msgspec.json.encode(entry), 0o666)
+
 
 CDI: Final = (Path("/etc/cdi"), Path("/var/run/cdi"))
 """Directories of CDI spec files; the later one takes precedence."""
@@ -57,7 +86,7 @@ class PodDevices:
         self._watches: dict[str, asyncio.Task[None]] = {}
         """The device health watch of each driver."""
         self._tasks: asyncio.TaskGroup | None = None
-        self._checkpoint = checkpoint.read(self._folder)
+        self._checkpoint = read_checkpoint(self._folder)
         self._devices: dict[str, Sequence[pb.Device]] = {}
         """By claim UID, the devices that drivers have returned since the agent started."""
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -197,7 +226,7 @@ class PodDevices:
         return self._devices[meta.uid]
 
     async def _save(self, entry: Prepared) -> None:
-        await in_thread(checkpoint.write, self._folder, entry)
+        await in_thread(write_checkpoint, self._folder, entry)
         self._checkpoint[entry.uid] = entry
         if not entry.pods:
             del self._checkpoint[entry.uid]

@@ -19,7 +19,7 @@ from pybernetes.transport.http.request import Request
 from ..core.http.families import text_of
 from ..core.http.pods import as_list_item, as_running, pod_list
 from ..core.http.resource_metrics import resource_metrics
-from ..core.http.summary import cpu_and_memory
+from ..core.resources.summary import cpu_and_memory
 from ..runtime.protocol import ContainerRuntime
 from ..servicers.node import PodLookup, container_names
 from . import files

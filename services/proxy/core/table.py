@@ -1,5 +1,6 @@
 """The routing table: one route per frontend. An update costs only the frontends that it changes."""
 
+import heapq
 import ipaddress
 from collections.abc import Hashable, Iterable, Mapping
 from enum import Enum
@@ -215,3 +216,28 @@ class Table:
 
 def _rank(request: Request) -> tuple[int, str]:
     return request.rank
+
+
+PAGE_ROUTES_MAX = 500
+PAGE_BACKENDS_MAX = 5_000
+"""Backends per page: no traffic is forwarded while a page is built."""
+
+
+def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], str]:
+    """Return the routes after `token`, and the token of the next page; "" if there is none."""
+    limit = min(limit or PAGE_ROUTES_MAX, PAGE_ROUTES_MAX)
+    later = ((key, route) for route in routes if (key := _key(route)) > token)
+    page_routes: list[Route] = []
+    backends = 0
+    for _, route in heapq.nsmallest(limit + 1, later):
+        if len(page_routes) == limit or backends >= PAGE_BACKENDS_MAX:
+            return page_routes, _key(page_routes[-1])
+        page_routes.append(route)
+        backends += len(route.backends)
+    return page_routes, ""
+
+
+def _key(route: Route) -> str:
+    """Return a route's sort key, which is unique since a table has one route per frontend."""
+    address, port, protocol = route.front
+    return f"{route.service} {address} {port:5} {protocol}"

@@ -16,7 +16,7 @@ from pybernetes.rules import device_claims
 from ..core.cluster import Cluster
 from ..core.devices.extended import claim_name
 from ..core.devices.inventory import NOT_AVAILABLE, is_available_on
-from ..core.devices.readiness import readiness
+from ..core.devices.results import readiness
 from ..core.framework import PodInfo
 from ..core.preemption import PREEMPTED
 from ..core.schedule import Unschedulable

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.services.apiserver.auth.authn import Identified, User
-from pybernetes.services.apiserver.auth.token_cache import TTL_S, TokenCache
+from pybernetes.services.apiserver.auth.external_authenticators import TOKEN_TTL_S, TokenCache
 
 
 class CountingAuthenticator:
@@ -25,7 +25,7 @@ async def test_valid_token_is_cached_until_its_ttl() -> None:
     assert inner.calls == 1
     await tokens.identify("good", ["b"])
     assert inner.calls == 2
-    clock.advance(TTL_S)
+    clock.advance(TOKEN_TTL_S)
     await tokens.identify("good", ["a"])
     assert inner.calls == 3
     for _ in range(2):

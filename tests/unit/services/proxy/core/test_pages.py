@@ -2,8 +2,7 @@
 
 import pytest
 
-from pybernetes.services.proxy.core.pages import page
-from pybernetes.services.proxy.core.table import Backend, Front, Route
+from pybernetes.services.proxy.core.table import Backend, Front, Route, page
 
 
 def routes(services: int, backends: int) -> list[Route]:

@@ -7,8 +7,8 @@ from pybernetes.services.store.core.compaction import (
     KeepRevisions,
     KeepTime,
     compaction,
+    parse_duration,
 )
-from pybernetes.services.store.core.durations import parse_duration
 
 
 def test_revision_mode_retains_the_newest_revisions() -> None:

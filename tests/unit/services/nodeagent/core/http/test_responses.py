@@ -18,7 +18,6 @@ from pybernetes.services.nodeagent.core.http.cadvisor import (
 )
 from pybernetes.services.nodeagent.core.http.families import Family, text_of
 from pybernetes.services.nodeagent.core.http.resource_metrics import resource_metrics
-from pybernetes.services.nodeagent.core.http.summary import cpu_and_memory
 from pybernetes.services.nodeagent.core.http.volume_metrics import VolumeCapacity, volume_metrics
 from pybernetes.services.nodeagent.core.node.settings import Settings, settings_of
 from pybernetes.services.nodeagent.core.node.stats import Summary
@@ -29,6 +28,7 @@ from pybernetes.services.nodeagent.core.resources.summary import (
     Container,
     Node,
     PodMeasurements,
+    cpu_and_memory,
     node_stats,
     pod_stats,
 )

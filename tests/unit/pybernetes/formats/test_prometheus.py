@@ -1,6 +1,6 @@
 """The metrics of several workers form one valid document."""
 
-from pybernetes.services.apiserver.core.worker_metrics import merged, with_worker_label
+from pybernetes.formats.prometheus import merged, with_worker_label
 
 UP = b"# HELP up Is up.\n# TYPE up gauge\n"
 CALLS = b"# HELP calls_total Calls.\n# TYPE calls_total counter\n"
