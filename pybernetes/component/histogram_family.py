@@ -9,6 +9,8 @@ from collections.abc import Iterable, Sequence
 
 from prometheus_client.core import Metric
 
+from pybernetes.formats.prometheus import escape_label
+
 
 class HistogramFamily(Metric):
     """A family whose series are in `lines`, not in `samples`."""
@@ -23,7 +25,7 @@ class HistogramFamily(Metric):
     ) -> None:
         """Add the series with these label values; `buckets` are cumulative and end with +Inf."""
         name, pairs = self.name, sorted(zip(self._labels, label_values, strict=True))
-        texts = {label: f'{label}="{_escaped(value)}"' for label, value in pairs}
+        texts = {label: f'{label}="{escape_label(value)}"' for label, value in pairs}
         before = "".join(f"{text}," for label, text in texts.items() if label < "le")
         after = "".join(f",{text}" for label, text in texts.items() if label > "le")
         self.lines += [f'{name}_bucket{{{before}le="{le}"{after}}} {n}\n' for le, n in buckets]
@@ -31,7 +33,3 @@ class HistogramFamily(Metric):
         self.lines.append(
             f"{name}_count{label_text} {buckets[-1][1]}\n{name}_sum{label_text} {total}\n"
         )
-
-
-def _escaped(value: str) -> str:
-    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

@@ -1,8 +1,4 @@
-"""Combines the metrics of several workers in one Prometheus text document.
-
-Series are labelled, not added up: a sum would fall when one worker restarts, and Prometheus would
-take all of it for new counts.
-"""
+"""Prometheus' text format: escapes label values, and combines the documents of several workers."""
 
 import re
 from typing import Final
@@ -10,8 +6,16 @@ from typing import Final
 _SAMPLE: Final = re.compile(rb"^(\w+)(?:(\{)| )", re.MULTILINE)
 
 
+def escape_label(value: str) -> str:
+    """Return a label's value as it is written between quotes."""
+    return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
+
+
 def with_worker_label(text: bytes, number: int) -> bytes:
-    """Add the label `worker` to every sample."""
+    """Add the label `worker` to every sample.
+
+    A sum would fall when one worker restarts, and Prometheus would take all of it for new counts.
+    """
     label = b'{worker="%d"' % number
     return _SAMPLE.sub(lambda match: match[1] + label + (b"," if match[2] else b"} "), text)
 

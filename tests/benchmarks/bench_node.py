@@ -13,7 +13,7 @@ from pathlib import Path
 from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from tests.support import interpreter
 from tests.support.live_pods import Pods, is_ready, pods_of
-from tests.support.local_cluster import LocalCluster, running
+from tests.support.local_cluster import LocalCluster, memory_mib, running
 
 ONE_BY_ONE = 20
 FULL = 110
@@ -50,7 +50,7 @@ async def measure(cluster: LocalCluster) -> None:
         share = (cpu_s(agent) - before_s) / IDLE_S
         print(
             f"{name}: agent with {FULL} idle pods: {share:.1%} of a core,"
-            f" {resident_mib(agent):.0f} MiB"
+            f" {memory_mib(agent):.0f} MiB"
         )
         for pod in pods.informer.list():
             await pods.client.delete(
@@ -71,14 +71,6 @@ def cpu_s(pid: int) -> float:
     """Return the CPU time of a process."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
-
-
-def resident_mib(pid: int) -> float:
-    """Return the proportional set size (PSS) of a process."""
-    for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
-        if line.startswith("Pss:"):
-            return int(line.split()[1]) / 1024
-    raise ValueError(f"no Pss of {pid}")
 
 
 if __name__ == "__main__":

@@ -33,7 +33,6 @@ from tests.support import interpreter
 ROOT = Path(__file__).parents[2]
 ROUNDS = 3
 CLIENTS = (1, 64, 256)
-GIGABYTE_KEYS = 400_000
 
 
 Ports = list[tuple[int, int]]

@@ -12,6 +12,7 @@ import pytest
 from pybernetes import transport
 from pybernetes.pytest import Cluster, Clusters
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.image_registry import ImageRegistry
 from tests.support.kubectl_session import Session
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.local_containerd import local_containerd
@@ -40,6 +41,18 @@ def no_idle_cluster(request: pytest.FixtureRequest) -> None:
     if "pyb_factory" in request.fixturenames:
         module = request.node.getparent(pytest.Module)
         module.addfinalizer(request.getfixturevalue("pyb_factory").stop_idle)
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
+    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
+        yield server
+
+
+@pytest.fixture
+def registry() -> Iterator[ImageRegistry]:
+    with ImageRegistry() as server:
+        yield server
 
 
 @pytest.fixture(scope="session", params=RUNTIMES)

@@ -105,3 +105,7 @@ def _served(kind: str, api_version: str) -> scheme.ResourceType:
     resource_type = scheme.load().by_kind(group, version, kind)
     assert resource_type is not None, f"no kind {kind} in {api_version}"
     return resource_type
+
+
+def set_spec(**spec: Any) -> Callable[[Json], None]:
+    return lambda new: new["spec"].update(spec)

@@ -121,13 +121,7 @@ class Body:
         if self.declared is not None and self.declared > limit:
             raise _too_large(limit)
         while not self.is_complete and self.size <= limit and self._error is None:
-            self._waiter = asyncio.get_running_loop().create_future()
-            try:
-                self._flow.on_read_started(self)
-                await self._waiter
-            finally:
-                self._waiter = None
-                self._flow.on_read_stopped()
+            await self._wait()
         if self.size > limit:
             raise _too_large(limit)
         if not self.is_complete and self._error is not None:
@@ -144,19 +138,22 @@ class Body:
         """
         while not self._chunks and not self.is_complete and self._error is None:
             self._limit = self.size  # wake the reader on the next byte
-            self._waiter = asyncio.get_running_loop().create_future()
-            try:
-                self._flow.on_read_started(self)
-                await self._waiter
-            finally:
-                self._waiter = None
-                self._flow.on_read_stopped()
+            await self._wait()
         if not self._chunks and not self.is_complete and self._error is not None:
             raise self._error
         data = b"".join(self._chunks)
         self._chunks.clear()
         self._flow.on_consumed(len(data))
         return data
+
+    async def _wait(self) -> None:
+        self._waiter = asyncio.get_running_loop().create_future()
+        try:
+            self._flow.on_read_started(self)
+            await self._waiter
+        finally:
+            self._waiter = None
+            self._flow.on_read_stopped()
 
     # --- called by the connection ---
 

@@ -10,11 +10,11 @@ from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.component import timers
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import is_sidecar
 
 from ..boundaries import contained
 from ..core.pods.observed import ContainerRun, Observed
 from ..core.pods.probes import Health, Kind, Verdict, health, initial, of
-from ..core.pods.stop_order import is_sidecar
 from .prober import Prober, probe_loop
 from .startup import wait_until_started
 

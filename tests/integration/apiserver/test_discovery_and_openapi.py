@@ -3,7 +3,6 @@
 import gzip
 import json
 import signal
-from collections.abc import Iterator
 from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
@@ -17,12 +16,6 @@ from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
 V2_WIRE = openapi_wire.MEDIA_TYPES["v2"][0]
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList"
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
-        yield server
 
 
 def get(api: ApiServerProcess, path: str, **headers: str) -> tuple[HTTPResponse, bytes]:

@@ -1,25 +1,19 @@
 """The extension-apiserver-authentication ConfigMap is published and reconciled."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from pybernetes.cluster.pki import issuer
-from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ApiServerProcess
 
 pytestmark = pytest.mark.quick
 
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 PATH = f"{CONFIG_MAPS}/extension-apiserver-authentication"
 TIMEOUT_S = 10
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
-        yield server
 
 
 def wait_for_data(

@@ -1,6 +1,6 @@
 """Objects over gRPC in Kubernetes' protobuf: the same objects and the same errors as in JSON."""
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import grpc
@@ -20,12 +20,6 @@ from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_api
 TIMEOUT_S = 10.0
 PROTOBUF = pb.PAYLOAD_PROTOBUF
 MAPS = pb.ResourceRef(version="v1", resource="configmaps", namespace="default")
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
-        yield server
 
 
 @pytest.fixture

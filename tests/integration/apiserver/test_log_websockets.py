@@ -3,7 +3,7 @@
 import asyncio
 import base64
 import gc
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from typing import Any
 
 import grpc
@@ -14,7 +14,7 @@ from websocket import ABNF, WebSocket, WebSocketBadStatusException, create_conne
 
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ADMIN, ApiServerProcess
 from tests.support.fake_node import PODS, fake_node
 
 pytestmark = [
@@ -45,12 +45,6 @@ class FakeLogAgent(pb_grpc.NodeAgentServicer):
                 await asyncio.Event().wait()
             finally:
                 self.disconnected.set()
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
-        yield server
 
 
 @pytest.fixture

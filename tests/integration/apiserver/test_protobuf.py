@@ -13,7 +13,7 @@ import pytest
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme, wire
 from tests.support import kube_messages
-from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ApiServerProcess
 from tests.support.kube_messages import decode_body, encode_body
 from tests.support.random_trees import tree_of
 
@@ -24,12 +24,6 @@ PODS = "/api/v1/namespaces/default/pods"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 PARTIAL = f"{PROTOBUF};as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 PARTIAL_LIST = f"{PROTOBUF};as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
-        yield server
 
 
 def send(

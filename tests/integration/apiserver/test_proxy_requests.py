@@ -14,7 +14,7 @@ import pytest
 
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ApiServerProcess
 from tests.support.fake_node import NODE, PODS, fake_node
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
@@ -93,12 +93,6 @@ class ForwardingAgent(pb_grpc.NodeAgentServicer):
         finally:
             sending.cancel()
             writer.close()
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
-        yield server
 
 
 @pytest.fixture(scope="module")

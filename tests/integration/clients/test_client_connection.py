@@ -4,7 +4,6 @@ import asyncio
 import base64
 import json
 import os
-from collections.abc import Iterator
 from contextlib import aclosing
 from pathlib import Path
 
@@ -17,17 +16,11 @@ from pybernetes.client.connection import open_connection
 from pybernetes.client.rest import path_of
 from pybernetes.machinery import errors
 from pybernetes.testing.ports import free_port
-from tests.support.apiserver_process import BOB_TOKEN, ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import BOB_TOKEN, ApiServerProcess
 
 pytestmark = pytest.mark.quick
 
 CONFIG_MAPS = path_of(ConfigMap.resource, "default")
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
-        yield server
 
 
 @pytest.fixture(scope="module")

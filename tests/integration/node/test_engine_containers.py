@@ -37,12 +37,6 @@ async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
         yield test_bench
 
 
-@pytest.fixture
-def registry() -> Iterator[ImageRegistry]:
-    with ImageRegistry() as server:
-        yield server
-
-
 async def remove_image(bench: Bench, name: str) -> None:
     """Remove an image that a test has pulled."""
     for each in await bench.runtime.images():

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import shutil
-from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -42,12 +41,6 @@ MAIN = ContainerConfig(name="main", attempt=0, image="app:1")
 def no_default_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYBERNETES_DATA_DIR", str(tmp_path / "clusters"))
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-
-
-@pytest.fixture
-def registry() -> Iterator[ImageRegistry]:
-    with ImageRegistry() as server:
-        yield server
 
 
 def named(name: str) -> bytes:

@@ -6,6 +6,7 @@ prometheus_client is not used here: it builds the whole response in memory, in o
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Generic, TypeVar
 
+from pybernetes.formats.prometheus import escape_label
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
 
@@ -61,17 +62,13 @@ def render(table: Table[T], objects: Sequence[T]) -> Iterator[bytes]:
 
 def _identity(table: Table[Any], obj: Object) -> str:
     meta = obj.metadata
-    text = f'{table.name_label}="{_escape(meta.name)}"'
+    text = f'{table.name_label}="{escape_label(meta.name)}"'
     if meta.namespace:
-        text = f'namespace="{_escape(meta.namespace)}",{text}'
-    return f'{text},uid="{_escape(meta.uid)}"' if table.has_uid_label else text
+        text = f'namespace="{escape_label(meta.namespace)}",{text}'
+    return f'{text},uid="{escape_label(meta.uid)}"' if table.has_uid_label else text
 
 
 @memoized
 def _labels(names: Iterable[str], values: Iterable[str]) -> str:
     pairs = zip(names, values, strict=True)
-    return "".join([f',{name}="{_escape(value)}"' for name, value in pairs])
-
-
-def _escape(value: str) -> str:
-    return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
+    return "".join([f',{name}="{escape_label(value)}"' for name, value in pairs])

@@ -10,8 +10,7 @@ from typing import Final
 from pybernetes.api.core_v1 import Pod, ResourceHealth, ResourceStatus
 from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
-
-from ..pods.stop_order import is_sidecar
+from pybernetes.rules.pod_resources import is_sidecar
 
 HEALTHY, UNHEALTHY = "Healthy", "Unhealthy"
 CDI_ANNOTATION: Final = "cdi.k8s.io/"

@@ -8,6 +8,8 @@ from collections.abc import Iterable, Sequence
 from math import inf, isinf, isnan
 from typing import Final, NamedTuple
 
+from pybernetes.formats.prometheus import escape_label
+
 MILLIS: Final = 1000
 
 
@@ -40,12 +42,8 @@ def text_of(families: Iterable[Family]) -> bytes:
 
 def _format_labels(names: Sequence[str], values: Sequence[str]) -> str:
     pairs = sorted(zip(names, values, strict=True))
-    text = ",".join([f'{name}="{_escaped(value)}"' for name, value in pairs])
+    text = ",".join([f'{name}="{escape_label(value)}"' for name, value in pairs])
     return f"{{{text}}}" if text else ""
-
-
-def _escaped(value: str) -> str:
-    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
 def _number(value: float) -> str:

@@ -13,7 +13,7 @@ from pybernetes.api.core_v1 import Pod, PodStatus, Taint
 from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import host_ports
-from pybernetes.rules.pod_resources import PODS, plus, requested
+from pybernetes.rules.pod_resources import PODS, is_sidecar, plus, requested
 from pybernetes.rules.taints import tolerates
 
 from ..resources.pressure import MEMORY
@@ -21,7 +21,6 @@ from .critical import is_critical
 from .identity import is_strict
 from .qos import qos_class
 from .resize import with_allocated_resources
-from .stop_order import is_sidecar
 from .sysctls import forbidden
 
 MEMORY_TAINT: Final = Taint(key=well_known.MEMORY_PRESSURE, effect="NoSchedule")

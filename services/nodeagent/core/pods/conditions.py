@@ -9,11 +9,11 @@ from datetime import datetime
 import msgspec
 
 from pybernetes.api.core_v1 import ContainerStatus, Pod, PodCondition
+from pybernetes.rules.pod_resources import is_sidecar
 
 from . import resize as resizing
 from .container_status import Report
 from .restarts import RESTART_ALL, reset_of
-from .stop_order import is_sidecar
 
 BY_KUBELET = "TerminationByKubelet"
 OWNED = (

@@ -21,12 +21,12 @@ from pybernetes.api.core_v1 import (
     VolumeMountStatus,
 )
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import is_sidecar
 
 from .admission import is_terminal
 from .observed import ContainerRun, Phase
 from .plan import Inputs, Plan
 from .resize import Resize
-from .stop_order import is_sidecar
 
 MESSAGES_BYTES_MAX = 12 << 10
 """Limit on all termination messages of a pod. Source: MaxPodTerminationMessageLogLength."""

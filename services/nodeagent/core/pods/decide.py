@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from pybernetes.api.core_v1 import Container
+from pybernetes.rules.pod_resources import is_sidecar
 
 from .observed import UNKNOWN_CODE, ContainerRun, Observed, Phase
 from .plan import (
@@ -23,14 +24,7 @@ from .plan import (
 from .resize import resize
 from .restarts import Backoff, Reset, reset_of, restarts
 from .status import start_time
-from .stop_order import (
-    DEADLINE_EXCEEDED,
-    is_sidecar,
-    probe_grace_s,
-    spec_grace_s,
-    stop_steps,
-    terminate,
-)
+from .stop_order import DEADLINE_EXCEEDED, probe_grace_s, spec_grace_s, stop_steps, terminate
 
 RESIZE_RETRY = timedelta(seconds=30)
 """Retry interval for a deferred resize, which is also retried when a pod is removed."""

@@ -19,7 +19,7 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.machinery import quantity
 from pybernetes.machinery.resource import Json
-from pybernetes.rules.pod_resources import CPU, requested
+from pybernetes.rules.pod_resources import CPU, is_sidecar, requested
 
 from ..volumes.ephemeral import ephemeral
 from .admission import is_terminal
@@ -28,7 +28,6 @@ from .container_status import Report, container_status
 from .plan import Inputs
 from .qos import qos_class
 from .resize import condition_deletions
-from .stop_order import is_sidecar
 
 _EMPTY: Json = {"reason": None, "message": None}
 """Clears an old reason and message in a strategic merge patch."""

@@ -5,6 +5,7 @@ setTerminationGracePeriod.
 """
 
 from pybernetes.api.core_v1 import Container, Pod
+from pybernetes.rules.pod_resources import is_sidecar
 
 from .observed import Observed
 from .plan import Inputs, Plan, PodFailure, ReleaseNetwork, RemoveSandbox, StopContainer
@@ -14,11 +15,6 @@ DEFAULT_GRACE_S = 30
 DEADLINE_EXCEEDED = PodFailure(
     "DeadlineExceeded", "Pod was active on the node longer than the specified deadline"
 )
-
-
-def is_sidecar(container: Container) -> bool:
-    """Return whether an init container is a sidecar (`restartPolicy: Always`)."""
-    return container.restart_policy == "Always"
 
 
 def grace_s(pod: Pod) -> int:

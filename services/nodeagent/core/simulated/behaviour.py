@@ -16,8 +16,7 @@ from pybernetes.machinery import durations, labels, quantity
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
-
-from ..pods.stop_order import is_sidecar
+from pybernetes.rules.pod_resources import is_sidecar
 
 PREFIX: Final = "simulated.pybernetes.io/"
 """The annotation prefix, followed by a field name of PodBehaviour."""

@@ -11,10 +11,10 @@ import msgspec
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import is_sidecar
 
 from ..pods.plan import Inputs
 from ..pods.restarts import Failure
-from ..pods.stop_order import is_sidecar
 from .behaviour import Behaviour, Rule, convert, format_error
 from .lifecycle import failures_of, next_change, ready_at, starts_at
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod, PodStatus
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.pod_resources import is_sidecar
 
 from ..pods.container_status import Report
 from ..pods.decide import decide
@@ -31,7 +32,6 @@ from ..pods.probes import Health
 from ..pods.resize import limits_of, resize
 from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, Backoff, Failure
 from ..pods.status import status
-from ..pods.stop_order import is_sidecar
 from .behaviour import Behaviour
 from .observed import containers_of, observed_of, started_run
 

@@ -4,27 +4,14 @@ import pytest
 
 from pybernetes.transport.http.limits import HttpLimits
 from pybernetes.transport.http.parser import RequestParser
-from pybernetes.transport.http.request import Body, Request
+from pybernetes.transport.http.request import Request, _NoFlow
 from pybernetes.transport.http2 import Peer
 
 HOST = b"Host: a\r\n"
 
 
-class Flow:
-    """A no-op `Flow`."""
-
-    def on_read_started(self, body: Body) -> None:
-        """Do nothing."""
-
-    def on_read_stopped(self) -> None:
-        """Do nothing."""
-
-    def on_consumed(self, size: int) -> None:
-        """Do nothing."""
-
-
 def parser(**limits: int) -> RequestParser:
-    return RequestParser(HttpLimits(**limits), Peer("1.2.3.4:5", None), Flow())
+    return RequestParser(HttpLimits(**limits), Peer("1.2.3.4:5", None), _NoFlow())
 
 
 def error_status(data: bytes, **limits: int) -> int:

@@ -91,10 +91,6 @@ def change(world: World, leader: Member) -> None:
         leader.change(Change(kind, rng.choice(members).id))
 
 
-def followers_of(world: World, leader: Member) -> list[Member]:
-    return [member for member in world.members.values() if member is not leader]
-
-
 @pytest.mark.parametrize("members", [3, 5])
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 12))]

@@ -1,12 +1,18 @@
 """Validation of Jobs and CronJobs, and of their updates."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, create_errors, pod_template, update, update_errors
+from tests.support.writes import (
+    create,
+    create_errors,
+    pod_template,
+    set_spec,
+    update,
+    update_errors,
+)
 
 TEMPLATE = pod_template(restartPolicy="Never")
 INDEXED = {"completionMode": "Indexed", "completions": 3}
@@ -19,10 +25,6 @@ def job(**spec: Any) -> Json:
 
 def errors(**spec: Any) -> list[str]:
     return create_errors("Job", "batch/v1", spec={"template": TEMPLATE, **spec})
-
-
-def set_spec(**spec: Any) -> Callable[[Json], None]:
-    return lambda new: new["spec"].update(spec)
 
 
 @pytest.mark.parametrize(

@@ -1,19 +1,14 @@
 """Validation of Nodes, Namespaces and HPAs."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, create_errors, update, update_errors
+from tests.support.writes import create, create_errors, set_spec, update, update_errors
 
 TAINT = {"key": "a", "value": "b", "effect": "NoSchedule"}
 KINDS = '"ContainerResource", "External", "Object", "Pods", "Resource"'
-
-
-def set_spec(**spec: Any) -> Callable[[Json], None]:
-    return lambda new: new["spec"].update(spec)
 
 
 def test_node_taints_must_be_unique() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, create_errors, update, update_errors
+from tests.support.writes import create, create_errors, set_spec, update, update_errors
 
 PVC_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 VOLUME = {
@@ -33,10 +33,6 @@ def bound(size: str = "2Gi", **spec: Any) -> Json:
 
 def set_status(status: Json) -> Callable[[Json], None]:
     return lambda new: new.update(status=status)
-
-
-def set_spec(**spec: Any) -> Callable[[Json], None]:
-    return lambda new: new["spec"].update(spec)
 
 
 def set_size(size: str) -> Callable[[Json], None]:

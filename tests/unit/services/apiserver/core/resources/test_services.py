@@ -1,12 +1,11 @@
 """Validation of Services, and the fields that a change of type drops."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, create_errors, update, update_errors
+from tests.support.writes import create, create_errors, set_spec, update, update_errors
 
 SPEC = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
 BALANCED_ONLY = "may only be used when `type` is 'LoadBalancer'"
@@ -19,10 +18,6 @@ def service(**spec: Any) -> Json:
 
 def errors(**spec: Any) -> list[str]:
     return create_errors("Service", spec={**SPEC, **spec})
-
-
-def set_spec(**spec: Any) -> Callable[[Json], None]:
-    return lambda new: new["spec"].update(spec)
 
 
 @pytest.mark.parametrize(

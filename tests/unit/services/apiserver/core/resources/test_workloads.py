@@ -1,12 +1,18 @@
 """Validation of the specs, updates and status of workload resources."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, create_errors, pod_template, update, update_errors
+from tests.support.writes import (
+    create,
+    create_errors,
+    pod_template,
+    set_spec,
+    update,
+    update_errors,
+)
 
 SELECTOR = {"matchLabels": {"app": "web"}}
 KINDS = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet")
@@ -24,10 +30,6 @@ def minimal_spec(kind: str, **spec: Any) -> Json:
 
 def errors(kind: str, **spec: Any) -> list[str]:
     return create_errors(kind, "apps/v1", spec=minimal_spec(kind, **spec))
-
-
-def set_spec(**spec: Any) -> Callable[[Json], None]:
-    return lambda new: new["spec"].update(spec)
 
 
 @pytest.mark.parametrize("kind", KINDS)
