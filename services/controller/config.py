@@ -4,9 +4,8 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from pybernetes.component.config import checking, option
-from pybernetes.component.release_options import ReleaseOptions
+from pybernetes.component.options import ComponentOptions
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport import targets
 
 from .core.accounts import ACCOUNTS
 
@@ -34,13 +33,10 @@ ALIASES = {
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config(ReleaseOptions):
+class Config(ComponentOptions):
     """The built-in controllers (kube-controller-manager)."""
 
     listen: str = option("127.0.0.1:10257", "address for /metrics and /healthz (HTTPS) and gRPC")
-    apiserver: str = option(
-        "127.0.0.1:6444", "API server gRPC address: host:port, several with commas, or file:PATH"
-    )
     leader_elect: bool = option(True, "use leader election, so that only one replica is active")
     identity: str = option(
         "", "holder identity in the leader election Lease; if empty, host name and --listen"
@@ -94,16 +90,10 @@ class Config(ReleaseOptions):
     cluster_signing_duration_s: int = option(
         31_536_000, "maximum lifetime of signed certificates in seconds"
     )
-    tls_ca: Path | None = option(
-        None, "CA certificate that verifies the API server and clients (PEM)"
-    )
-    tls_cert: Path | None = option(None, "TLS certificate of this component (PEM)")
-    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
         """Raise ValueError for out-of-range values and unknown controller names."""
-        with checking("--apiserver", self.apiserver):
-            targets.check(self.apiserver)
+        ComponentOptions.__post_init__(self)
         for entry in self.controllers:
             if entry != "*" and _controller_of(entry) not in ACCOUNTS:
                 names = ", ".join(f"{name}-controller" for name in ACCOUNTS)

@@ -4,11 +4,10 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from pybernetes.component.config import checking, option
-from pybernetes.component.release_options import ReleaseOptions
+from pybernetes.component.options import ComponentOptions
 from pybernetes.contracts import node_size
 from pybernetes.contracts.metrics_targets import parse as parse_targets
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.transport import targets
 
 from .core.images import sources
 from .core.node import registration
@@ -16,7 +15,7 @@ from .core.volumes.extra_mounts import parse as parse_mounts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config(ReleaseOptions):
+class Config(ComponentOptions):
     """The node agent (kubelet): runs the pods of one node."""
 
     node_name: str = option("node-1", "name of the Node")
@@ -49,9 +48,6 @@ class Config(ReleaseOptions):
     cluster_domain: str = option("cluster.local", "DNS domain of the cluster")
     resolv_conf: Path = option(
         Path("/etc/resolv.conf"), "resolv.conf for pods with dnsPolicy Default"
-    )
-    apiserver: str = option(
-        "127.0.0.1:6444", "API server gRPC address: host:port, several with commas, or file:PATH"
     )
     listen: str = option("127.0.0.1:10250", "address of the kubelet API (HTTPS and gRPC)")
     data_dir: Path = option(Path("nodeagent-data"), "directory for pod state; created if missing")
@@ -112,17 +108,11 @@ class Config(ReleaseOptions):
     bootstrap_kubeconfig: Path | None = option(
         None, "kubeconfig for TLS bootstrapping; used if the node has no certificate"
     )
-    tls_ca: Path | None = option(
-        None, "CA certificate that verifies the API server and clients (PEM)"
-    )
-    tls_cert: Path | None = option(None, "TLS certificate of this node (PEM)")
-    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
         """Validate the flags. Raises ValueError."""
         parse_targets(self.metrics_targets)
-        with checking("--apiserver", self.apiserver):
-            targets.check(self.apiserver)
+        ComponentOptions.__post_init__(self)
         if self.shutdown_on_sigterm not in ("auto", "always", "never"):
             value = self.shutdown_on_sigterm
             raise ValueError(f'--shutdown-on-sigterm: Unsupported value: "{value}"')

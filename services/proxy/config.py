@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, checking, option, overlaid
-from pybernetes.component.release_options import ReleaseOptions
+from pybernetes.component.options import ComponentOptions
 from pybernetes.contracts import ingress_ports
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.primitives.dataclass import dataclass
@@ -19,13 +19,10 @@ INTERFACE_NAME_BYTES_MAX = 15
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config(ReleaseOptions):
+class Config(ComponentOptions):
     """The Service proxy (kube-proxy) and cluster DNS."""
 
     listen: str = option("127.0.0.1:10256", "address for /metrics and /healthz (HTTPS) and gRPC")
-    apiserver: str = option(
-        "127.0.0.1:6444", "API server gRPC address: host:port, several with commas, or file:PATH"
-    )
     kubeconfig: Path | None = option(
         None,
         "kubeconfig of a joined node; provides the API server, credentials and network settings",
@@ -75,19 +72,13 @@ class Config(ReleaseOptions):
     handover_drain_s: float = option(
         300.0, "how long open connections are served after that", minimum=0
     )
-    tls_ca: Path | None = option(
-        None, "CA certificate that verifies the API server and clients (PEM)"
-    )
-    tls_cert: Path | None = option(None, "TLS certificate of this component (PEM)")
-    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
     cleanup: bool = option(
         False, "remove the proxy's routes, firewall rules and saved table, then exit"
     )
 
     def __post_init__(self) -> None:
         """Raise ValueError for invalid addresses and ranges."""
-        with checking("--apiserver", self.apiserver):
-            targets.check(self.apiserver)
+        ComponentOptions.__post_init__(self)
         with checking("--service-cidr", self.service_cidr):
             ipaddress.IPv4Network(self.service_cidr)
         with checking("--cluster-cidr", self.cluster_cidr):

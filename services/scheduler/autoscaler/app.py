@@ -12,7 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.config import option
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.release_options import ReleaseOptions
+from pybernetes.component.options import ComponentOptions
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
@@ -30,7 +30,7 @@ COMPONENT = "cluster-autoscaler"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config(ReleaseOptions):
+class Config(ComponentOptions):
     """The node autoscaler (Cluster Autoscaler): adds and removes nodes."""
 
     min_nodes: int = option(1, "number of real nodes that are never removed")
@@ -38,10 +38,6 @@ class Config(ReleaseOptions):
     threshold: float = option(0.5, "share of a node's resources from which it is needed")
     config: Path | None = option(None, "the scheduler's KubeSchedulerConfiguration file")
     listen: str = option("", "gRPC address for health checks")
-    apiserver: str = option("", "API server gRPC address")
-    tls_ca: Path | None = option(None, "CA certificate that verifies the API server (PEM)")
-    tls_cert: Path | None = option(None, "TLS certificate of this component (PEM)")
-    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
 
 Providers = Callable[
