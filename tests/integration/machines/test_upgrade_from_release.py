@@ -4,9 +4,12 @@ The releases are installed from this repository's history, with dependencies fro
 """
 
 import json
+import os
 import subprocess
 import sys
 from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 import yaml
@@ -21,6 +24,7 @@ from tests.support.machines.clusters import (
 )
 from tests.support.machines.endpoints import Endpoint
 from tests.support.paths import ROOT
+from tests.support.rootless_user import rootless_user
 from tests.support.volume_snapshots import claim, crds, snapshot
 from tests.support.waiting import until
 
@@ -31,7 +35,7 @@ FIRST, SECOND = "8e5c40a", "a2a864b"
 
 The first has no images, PVCs or CRDs; neither has multi-machine clusters.
 """
-THIRD, FOURTH = "2d5bf10", "5d10fb6"
+THIRD, FOURTH, FIFTH = "2d5bf10", "5d10fb6", "ea09d1b6"
 UV = (sys.executable, "-m", "uv", "-q")
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
@@ -73,12 +77,12 @@ WIDGET = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: one}, spec
 
 
 @pytest.fixture(scope="module")
-def install(tmp_path_factory):
+def install():
     """A function that installs a release once, and returns the directory of its programs."""
 
     @cache
     def programs(name):
-        directory = tmp_path_factory.mktemp(name)
+        (directory := Path(public, name)).mkdir()
         source, venv = directory / "source", directory / "venv"
         for command in (
             ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name),
@@ -89,7 +93,9 @@ def install(tmp_path_factory):
             subprocess.run(command, cwd=directory, check=True)
         return venv / "bin"
 
-    return programs
+    with TemporaryDirectory() as public:
+        os.chmod(public, 0o755)  # for rootless users
+        yield programs
 
 
 def create(machine, text):
@@ -282,6 +288,47 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
 
     two.pybernetes("restore", archive)
     assert stored(two) == before
+
+
+@pytest.mark.parametrize("is_root", [True, False], ids=["root", "rootless"])
+def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, is_root):
+    machine, old_bin = lab.add("one"), install(FIFTH)
+    kinds, ids = "deployments,services,secrets,pvc,pv,crd", "-o=jsonpath={..containerID}"
+    with rootless_user() as user:
+        # The lab covers parts of /proc, which forbids a user to mount another.
+        prefix = () if is_root else ("unshare", "--mount-proc", *user.prefix)
+        machine.kubeconfig = machine.kubeconfig if is_root else user.home / "data/kubeconfig"
+
+        def run(*arguments, bin=machine.bin):
+            return machine.run(*prefix, bin / "pybernetes", *arguments)
+
+        def assert_is_whole(client):
+            until(lambda: volume_data(machine), "kept\n")
+            assert contents(machine, kinds) == before
+            script = "until wget -qO- web; do sleep 1; done"
+            machine.kubectl("run", client, f"--image={IMAGE}", "--restart=Never", "--", "sh", "-c", script)
+            until(lambda: machine.attempt("kubectl", "logs", client, "--tail=1").stdout, "ok\n")
+
+        run("up", "--full", bin=old_bin)
+        (image := user.home / "busybox.tar").write_bytes(busybox_archive())
+        run("load", image, bin=old_bin)
+        create(machine, f"{OBJECTS}---{CRD_AND_PVC}")
+        deploy(machine, "web", IMAGE, SERVE)
+        deploy(machine, "db", IMAGE, "exec sleep 3600", pvc="data")
+        machine.kubectl("exec", "deploy/db", "--", "sh", "-c", "echo kept > /data/file")
+        before, containers = contents(machine, kinds), machine.kubectl("get", "pods", ids)
+        run("backup", archive := user.home / "old.tar.gz", bin=old_bin)
+
+        assert "The package has changed" in run("up")
+        assert machine.kubectl("get", "pods", ids) == containers
+        assert_is_whole("upgraded")
+        run("down")
+        run("up")
+        assert_is_whole("rebooted")
+        run("down", "--purge")
+        run("restore", archive)
+        assert contents(machine, kinds) == before
+        run("down", "--purge")
 
 
 def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, install):
