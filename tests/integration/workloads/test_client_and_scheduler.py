@@ -194,6 +194,12 @@ async def test_client_crud_watch_and_typed_api_errors(
     assert received == [("MODIFIED", "2"), ("DELETED", "2")]
 
 
+async def replace_apiserver(plane: ControlPlane, client: ObjectsClient) -> None:
+    await plane.kill("apiserver")
+    plane.start("apiserver")
+    await client.list(Node)  # a write could go into the dead connection, and is not repeated
+
+
 async def test_informers_survive_an_api_server_kill(
     plane: ControlPlane, client: ObjectsClient
 ) -> None:
@@ -202,8 +208,7 @@ async def test_informers_survive_an_api_server_kill(
     async def scenario(informers: Informers, changed: asyncio.Event) -> None:
         pods = informers.of(Pod)
         assert pods.get("default", "before") is not None
-        await plane.kill("apiserver")
-        plane.start("apiserver")
+        await replace_apiserver(plane, client)
         await client.create(Pod, pod_tree("after"), "default")
         await client.delete(Pod, "before", "default", grace_period_s=0)
         await watch_until(changed, lambda: [p.metadata.name for p in pods.list()] == ["after"])
@@ -233,8 +238,7 @@ async def test_scheduler_binds_and_reports_unschedulable_across_kills(
         plane.start("scheduler")
         await client.create(Pod, pod_tree("late"), "default")
         await watch_until(changed, lambda: bound(21))
-        await plane.kill("apiserver")
-        plane.start("apiserver")
+        await replace_apiserver(plane, client)
         await client.create(Pod, pod_tree("huge", requests={"cpu": "50"}), "default")
 
         def is_unschedulable() -> bool:
