@@ -61,8 +61,12 @@ class Environment:
         flags += [f"--listen-peer-urls=http://127.0.0.1:{free_port()}"]
         if self.has_flag("etcd", "unsafe-no-fsync"):
             flags.append("--unsafe-no-fsync=true")
-        connect = partial(HTTPConnection, "127.0.0.1", self.etcd_port, timeout=WAIT_S)
-        self._start("etcd", flags, {}, lambda: _exchange(connect(), "GET", "/health"))
+
+        def health() -> tuple[int, Any]:
+            with closing(HTTPConnection("127.0.0.1", self.etcd_port, timeout=WAIT_S)) as connection:
+                return exchange(connection, "GET", "/health")
+
+        self._start("etcd", flags, {}, health)
 
     def start_apiserver(self, *flags: str, **environ: str) -> None:
         assert not self.has_flag("kube-apiserver", "insecure-port")
@@ -96,9 +100,12 @@ class Environment:
         self, method: str, path: str, body: Any = None, *, user: str = "admin", token: str = ""
     ) -> tuple[int, Any]:
         """Return the status and the body. The user "" has no certificate."""
+        with closing(self.connect(user)) as connection:
+            return exchange(connection, method, path, body, token)
+
+    def connect(self, user: str = "admin") -> HTTPSConnection:
         context = self._contexts[user]
-        connection = HTTPSConnection("127.0.0.1", self.port, context=context, timeout=WAIT_S)
-        return _exchange(connection, method, path, body, token)
+        return HTTPSConnection("127.0.0.1", self.port, context=context, timeout=WAIT_S)
 
     def _start(
         self,
@@ -121,14 +128,13 @@ class Environment:
         raise AssertionError(f"{name} did not start: {self.log(name)[-2000:]}")
 
 
-def _exchange(
+def exchange(
     connection: HTTPConnection, method: str, path: str, body: Any = None, token: str = ""
 ) -> tuple[int, Any]:
     headers = {"Content-Type": "application/json"}
     if token:
         headers["Authorization"] = f"Bearer {token}"
-    with closing(connection):
-        connection.request(method, path, body and orjson.dumps(body), headers)
-        response = connection.getresponse()
-        raw = response.read()
+    connection.request(method, path, body and orjson.dumps(body), headers)
+    response = connection.getresponse()
+    raw = response.read()
     return response.status, orjson.loads(raw) if raw.startswith(b"{") else raw.decode()

@@ -5,14 +5,16 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import orjson
 import pytest
 
-from tests.support.envtest import Environment
+from tests.support.envtest import Environment, exchange
 from tests.support.requirements import kube_program
 
 SERVICES = "/api/v1/namespaces/default/services"
@@ -37,8 +39,8 @@ def service(name: str, **spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], **spec}}
 
 
-def allocated(plane: Environment, name: str) -> list[str]:
-    items = plane.request("GET", f"{NETWORKING}/ipaddresses")[1]["items"]
+def allocated(request: Callable[..., Any], name: str) -> list[str]:
+    items = request("GET", f"{NETWORKING}/ipaddresses")[1]["items"]
     return sorted(x["metadata"]["name"] for x in items if x["spec"]["parentRef"]["name"] == name)
 
 
@@ -56,17 +58,17 @@ def test_a_cluster_becomes_dual_stack_and_allocates_and_releases_both(ours: Envi
     ranges = ours.request("GET", f"{NETWORKING}/servicecidrs/kubernetes")[1]["spec"]["cidrs"]
     assert ranges == [IPV4, "fd00::/127"]
     assert write("a", "RequireDualStack", "?dryRun=All") == (200, [first, "fd00::1"])
-    assert allocated(ours, "a") == [first]
+    assert allocated(ours.request, "a") == [first]
     assert write("a", "RequireDualStack") == (200, [first, "fd00::1"])
 
     ours.stop("kube-apiserver")
     ours.start_apiserver(f"--service-cluster-ip-range={IPV4},fd00::/127")
-    assert allocated(ours, "a") == [first, "fd00::1"]
-    assert (write("b", "RequireDualStack"), allocated(ours, "b")) == ((500, []), [])
+    assert allocated(ours.request, "a") == [first, "fd00::1"]
+    assert (write("b", "RequireDualStack"), allocated(ours.request, "b")) == ((500, []), [])
     assert write("a", "SingleStack") == (200, [first])
     assert write("b", "RequireDualStack")[1][1] == "fd00::1"
     ours.request("DELETE", f"{SERVICES}/b")
-    assert allocated(ours, "b") == []
+    assert allocated(ours.request, "b") == []
 
 
 def changes(rng: random.Random) -> dict[str, Any]:
@@ -84,7 +86,7 @@ def changes(rng: random.Random) -> dict[str, Any]:
     return {key: rng.choice([*choices[key], None]) for key in rng.sample(sorted(choices), count)}
 
 
-def history(plane: Environment, seed: int, *, checks_addresses: bool) -> Iterator[Any]:
+def history(request: Callable[..., Any], seed: int, *, checks_addresses: bool) -> Iterator[Any]:
     """Write one Service several times; yield each change with its result."""
     rng, path = random.Random(seed), f"{SERVICES}/a"
     stored: dict[str, Any] = {}
@@ -99,14 +101,14 @@ def history(plane: Environment, seed: int, *, checks_addresses: bool) -> Iterato
         if is_moved and (stored.get("clusterIP") or spec.get("type") == "ExternalName"):
             continue  # invalid; kube-apiserver allocates before it validates, and may then panic
         method, url = ("PUT", path) if stored else ("POST", SERVICES)
-        status, reply = plane.request(method, url, service("a", **spec))
+        status, reply = request(method, url, service("a", **spec))
         if status < 300:
             stored = {k: v for k, v in reply["spec"].items() if k in (*FIELDS, "selector")}
         if checks_addresses:
-            assert allocated(plane, "a") == sorted({*stored.get("clusterIPs", ())} - {"None"})
+            assert allocated(request, "a") == sorted({*stored.get("clusterIPs", ())} - {"None"})
         text = orjson.dumps(reply.get("message") or [stored.get(key) for key in FIELDS]).decode()
         yield change, status, CHOSEN.sub(lambda found: found[0][:2], text)
-    plane.request("DELETE", path)
+    request("DELETE", path)
 
 
 @pytest.mark.needs("kube-apiserver", "etcd")
@@ -124,6 +126,8 @@ def test_random_writes_have_the_results_of_kube_apiserver(
             plane.start_apiserver(
                 f"--service-cluster-ip-range={ranges}", f"--advertise-address={address}"
             )
-        for seed in range(HISTORIES):
-            expected = list(history(theirs, seed, checks_addresses=False))
-            assert list(history(ours, seed, checks_addresses=True)) == expected, seed
+        with closing(ours.connect()) as own, closing(theirs.connect()) as other:
+            for seed in range(HISTORIES):
+                expected = list(history(partial(exchange, other), seed, checks_addresses=False))
+                found = list(history(partial(exchange, own), seed, checks_addresses=True))
+                assert found == expected, seed

@@ -306,7 +306,9 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, is_ro
             until(lambda: volume_data(machine), "kept\n")
             assert contents(machine, kinds) == before
             script = "until wget -qO- web; do sleep 1; done"
-            machine.kubectl("run", client, f"--image={IMAGE}", "--restart=Never", "--", "sh", "-c", script)
+            machine.kubectl(
+                "run", client, f"--image={IMAGE}", "--restart=Never", "--", "sh", "-c", script
+            )
             until(lambda: machine.attempt("kubectl", "logs", client, "--tail=1").stdout, "ok\n")
 
         run("up", "--full", bin=old_bin)
