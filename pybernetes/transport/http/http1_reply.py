@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final, Protocol
 
-from pybernetes.formats.http1 import HttpError
+from pybernetes.formats.http1 import BODILESS, HttpError
 from pybernetes.primitives.memo import memoized
 
-from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Fields, reason
+from .reply import WRITE_CHUNK_BYTES, Disconnected, Fields, reason
 from .request import Request
 
 JOINED_BYTES_MAX: Final = 64 << 10

@@ -4,14 +4,14 @@ import asyncio
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final, Protocol
 
-from pybernetes.formats.http1 import HttpError
+from pybernetes.formats.http1 import BODILESS, HttpError
 from pybernetes.logs import get_logger
 from pybernetes.primitives.memo import memoized
 
 from ..engine import ErrorCode
 from ..http2 import ServerStream
 from .limits import HttpLimits
-from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Duplex, Fields, Handler
+from .reply import WRITE_CHUNK_BYTES, Disconnected, Duplex, Fields, Handler
 from .request import NO_BODY, Body, Headers, Request
 
 log = get_logger("http")

@@ -15,8 +15,6 @@ WRITE_CHUNK_BYTES: Final = 256 << 10
 WRITE_BUFFER_BYTES: Final = 1 << 20
 """The per-connection write buffer limit; beyond it, writers wait."""
 
-BODILESS: Final = frozenset({204, 304})
-
 
 class Disconnected(ConnectionError):
     """The client has disconnected."""
