@@ -34,6 +34,8 @@ os.environ.setdefault("GOGC", "400")
 os.environ.pop("PYBERNETES_DATA_DIR", None)
 # Tests use grpcio and start programs in one process, which also runs many clusters.
 own_process.disable_grpc_fork_handlers()
+# A forked child aborts if it finalizes a grpcio channel that an earlier test left as garbage.
+os.register_at_fork(after_in_child=gc.freeze)
 raise_descriptor_limit(65_536)
 forked.enable_commands()
 
