@@ -1,8 +1,8 @@
 """gRPC on our own HTTP/2: a server and a channel that stand in for grpc.aio's.
 
 Generated code works on either. Wire format, statuses, metadata and errors are gRPC's; a contract
-test runs each pairing of ours with grpc.aio's. A call costs 230 us of CPU with grpc.aio and about
-10 us here: this runs on the event loop, without threads, and writes once per loop iteration.
+test runs each pairing of ours with grpc.aio's. A call needs far less CPU here, because this runs on
+the event loop, without threads, and writes once per loop iteration.
 
     server = Server(failure=unexpected, limits=Limits(), receive_max=4 << 20, send_max=2**31 - 1)
     add_KVServicer_to_server(servicer, server)
