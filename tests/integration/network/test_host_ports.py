@@ -32,15 +32,9 @@ ECHO = [
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(nodes=2) as started:
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as namespaced:
-        yield namespaced
 
 
 def pod(name: str, node: str, program: list[str], **port: object) -> Json:

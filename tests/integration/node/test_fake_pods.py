@@ -15,15 +15,9 @@ SIDECAR = {"name": "sidecar", "image": "any", "restartPolicy": "Always"}
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory.in_processes(runtime="fake") as started:
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as namespaced:
-        yield namespaced
 
 
 def pod(name: str, **spec: object) -> Json:

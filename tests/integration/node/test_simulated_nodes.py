@@ -30,15 +30,9 @@ def settings(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters, settings: Path) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters, settings: Path) -> Iterator[Cluster]:
     with pyb_factory(nodes=0, simulated_nodes=NODES, simulated_config=settings) as started:
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as namespaced:
-        yield namespaced
 
 
 def web(replicas: int) -> Json:

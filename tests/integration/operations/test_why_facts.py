@@ -16,15 +16,9 @@ from .test_why import command, report
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(runtime="fake") as cluster:
         yield cluster
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as pyb:
-        yield pyb
 
 
 @pytest.fixture
@@ -107,10 +101,10 @@ def test_a_conversion_webhook_is_named_until_it_works(pyb, server):
     pyb.wait("customresourcedefinitions", name, "delete")
 
 
-def test_an_object_in_another_namespace_is_pointed_out(cluster, pyb):
+def test_an_object_in_another_namespace_is_pointed_out(pyb_cluster, pyb):
     container = {"name": "main", "image": "web", "envFrom": [{"secretRef": {"name": "login"}}]}
     pyb.apply(named("Pod", "web", spec={"containers": [container]}))
-    with cluster.namespace() as other:
+    with pyb_cluster.namespace() as other:
         other.apply(named("Secret", "login"))
 
         def evidence() -> list[str]:
@@ -123,6 +117,6 @@ def test_an_object_in_another_namespace_is_pointed_out(cluster, pyb):
         fact = f"exists in namespace {other.namespace}, but is needed in {pyb.namespace}."
         until(lambda: f'Secret "login" {fact}' in evidence())
     for name in ("web", "pod/web"):
-        code, output = command(f"--kubeconfig={cluster.kubeconfig}", name, "-n", "default")
+        code, output = command(f"--kubeconfig={pyb_cluster.kubeconfig}", name, "-n", "default")
         assert code == 1
         assert f"it exists in namespace {pyb.namespace}: add `-n {pyb.namespace}`" in output

@@ -24,15 +24,9 @@ pytestmark = pytest.mark.timeout(400)
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[Cluster]:
     with pyb_factory.in_processes(nodes=1, runtime="process") as started:
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as namespace:
-        yield namespace
 
 
 def workload(kind: str, version: str, *env: str) -> dict:
@@ -185,7 +179,7 @@ def test_what_kubectl_and_why_show_after_a_rollback(pyb: Pyb, tmp_path: Path) ->
     until(lambda: environments(pyb), [{"VERSION": "2"}] * len(names))
 
 
-def test_a_grpc_release_is_rolled_back_across_a_restart(pyb: Pyb, cluster: Cluster) -> None:
+def test_a_grpc_release_is_rolled_back_across_a_restart(pyb: Pyb, pyb_cluster: Cluster) -> None:
     def release(version: str, *env: str) -> None:
         forged = auto_rollback.State(good="forged", rollbacks=9).encode()
         for kind in KINDS:
@@ -200,7 +194,7 @@ def test_a_grpc_release_is_rolled_back_across_a_restart(pyb: Pyb, cluster: Clust
     for kind in KINDS:
         pyb.kubectl("rollout", "status", f"{kind}/{kind.lower()}")
     release("bad")
-    cluster.kill("controller")
+    pyb_cluster.kill("controller")
     until(lambda: rollbacks(pyb), [1] * len(KINDS))
     until(lambda: environments(pyb), [{"VERSION": "1", "OLD": ""}] * len(KINDS))
 

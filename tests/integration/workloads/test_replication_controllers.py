@@ -12,15 +12,9 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(runtime="fake") as started:
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as namespaced:
-        yield namespaced
 
 
 def workload(kind: str, api_version: str, selector: Json) -> Json:

@@ -24,15 +24,9 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(runtime="fake", nodes=3) as started:
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as namespaced:
-        yield namespaced
 
 
 def pod(name: str, app: str, requests: Json | None = None, **spec: Any) -> Json:
@@ -99,27 +93,27 @@ def test_higher_priority_pod_preempts_a_lower_priority_pod(pyb: Pyb) -> None:
     pyb.delete("priorityclass", pyb.namespace)
 
 
-def test_explain_describes_the_scheduling_of_a_pod(cluster: Cluster, pyb: Pyb) -> None:
-    assert cluster.spec is not None
+def test_explain_describes_the_scheduling_of_a_pod(pyb_cluster: Cluster, pyb: Pyb) -> None:
+    assert pyb_cluster.spec is not None
     on_node = {"nodeSelector": {HOST: "node-2"}}
     pyb.apply(pod("web", "web", **on_node), pod("big", "big", {"cpu": "500"}, **on_node))
     pyb.settle()
-    lines = explain(cluster.spec, pyb.namespace, "web").splitlines()
+    lines = explain(pyb_cluster.spec, pyb.namespace, "web").splitlines()
     assert lines[0].startswith(f"{pyb.namespace}/web is on node-2, since 20")
     assert lines[1] == "If it were rescheduled now, 1 of 3 nodes could run it."
-    lines = explain(cluster.spec, pyb.namespace, "big").splitlines()
+    lines = explain(pyb_cluster.spec, pyb.namespace, "big").splitlines()
     assert "is unschedulable because of NodeAffinity, NodeResourcesFit" in lines[0]
     assert lines[4].startswith("2       NodeAffinity       node(s) didn't match Pod's node")
-    explanation = explain(cluster.spec, pyb.namespace, "web", "node-1")
+    explanation = explain(pyb_cluster.spec, pyb.namespace, "web", "node-1")
     assert explanation.endswith("node(s) didn't match Pod's node affinity/selector (NodeAffinity)")
-    explanation = explain(cluster.spec, pyb.namespace, "web", "node-2")
+    explanation = explain(pyb_cluster.spec, pyb.namespace, "web", "node-2")
     assert explanation.startswith(f"node-2 could run {pyb.namespace}/web; it ranks 1 of 1.")
     with pytest.raises(ClusterError, match='pods "none" not found'):
-        explain(cluster.spec, pyb.namespace, "none")
+        explain(pyb_cluster.spec, pyb.namespace, "none")
 
 
-def test_explain_requires_permission_to_list_pods_and_nodes(cluster: Cluster) -> None:
-    spec = cluster.spec
+def test_explain_requires_permission_to_list_pods_and_nodes(pyb_cluster: Cluster) -> None:
+    spec = pyb_cluster.spec
     assert spec is not None
 
     async def explain_as(identity: str) -> str:

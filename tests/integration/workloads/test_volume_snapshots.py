@@ -15,16 +15,10 @@ from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(nodes=2, runtime="fake") as started, started.namespace() as owner:
         owner.apply(*crds())
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as namespaced:
-        yield namespaced
 
 
 def directory(pyb: Pyb, pvc: str) -> Path:
