@@ -14,7 +14,7 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import pairwise
@@ -24,6 +24,7 @@ from typing import NamedTuple
 import numpy
 
 import pybernetes
+from tests.benchmarks.network_lab import until
 from tests.benchmarks.results import record, version
 from tests.support.machines import clusters
 from tests.support.machines.api import CONFIGMAPS, FAILURES, NODES, Api, connect
@@ -51,13 +52,6 @@ def spread(values: list[float], unit: str) -> str:
 
 def report(name: str, figure: str) -> None:
     print(f"  {name:44}{figure}", flush=True)
-
-
-def until(is_done: Callable[[], object]) -> None:
-    deadline_s = time.monotonic() + WAIT_S
-    while not is_done():
-        assert time.monotonic() < deadline_s, "timed out"
-        time.sleep(POLL_S)
 
 
 @contextmanager

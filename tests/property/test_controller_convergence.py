@@ -14,9 +14,15 @@ from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.garbage import garbage
 from pybernetes.services.controller.core.garbage.garbage import Owner
-from pybernetes.services.controller.core.ownership import controller_of
-from pybernetes.services.controller.core.workloads import deployment, replicaset, rollout
-from tests.support.controller_world import ROUNDS_MAX, Faults, Loop, View, World
+from pybernetes.services.controller.core.workloads import deployment, rollout
+from tests.support.controller_world import (
+    ROUNDS_MAX,
+    Faults,
+    Loop,
+    View,
+    World,
+    reconcile_replicaset,
+)
 
 
 def reconcile_deployment(view: View, owner: Deployment) -> Iterator[Action]:
@@ -24,15 +30,6 @@ def reconcile_deployment(view: View, owner: Deployment) -> Iterator[Action]:
     occupant = view.get(ReplicaSet, deployment.new_name(owner))
     all_pods = tuple(view.all(Pod))
     return deployment.reconcile(deployment.Observed(owner, sets, occupant, all_pods, view.now))
-
-
-def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
-    candidates = tuple(
-        pod
-        for pod in view.all(Pod)
-        if (ref := controller_of(pod.metadata)) is None or ref.uid == rs.metadata.uid
-    )
-    return replicaset.reconcile(replicaset.Observed(rs, candidates, (), view.now))
 
 
 def collect_garbage(view: View, pod: Pod) -> Iterator[Action]:

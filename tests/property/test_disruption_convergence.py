@@ -18,14 +18,9 @@ from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.ownership import controller_of
 from pybernetes.services.controller.core.policy import disruption
-from pybernetes.services.controller.core.workloads import replicaset
-from tests.support.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World, reconcile_replicaset
 
 BUDGETS = PodDisruptionBudget.resource
-
-
-def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
-    return replicaset.reconcile(replicaset.Observed(rs, tuple(view.all(Pod)), (), view.now))
 
 
 def reconcile_pdb(view: View, budget: PodDisruptionBudget) -> Iterator[Action]:

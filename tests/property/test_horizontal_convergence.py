@@ -17,8 +17,8 @@ from pybernetes.services.controller.core.autoscaling.behavior import History
 from pybernetes.services.controller.core.autoscaling.metrics import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
 from pybernetes.services.controller.core.autoscaling.targets import scale_type
-from pybernetes.services.controller.core.workloads import deployment, replicaset
-from tests.support.controller_world import Faults, Loop, View, World
+from pybernetes.services.controller.core.workloads import deployment
+from tests.support.controller_world import Faults, Loop, View, World, reconcile_replicaset
 
 TARGET_MILLI = 1_000
 RULES = horizontal.Settings(15, 0, 0.1, ReadinessDelays(0, 0))
@@ -69,10 +69,6 @@ def reconcile_deployment(view: View, owner: Deployment) -> Iterator[Action]:
     sets = tuple(view.all(ReplicaSet))
     occupant = view.get(ReplicaSet, deployment.new_name(owner))
     return deployment.reconcile(deployment.Observed(owner, sets, occupant, (), view.now))
-
-
-def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
-    return replicaset.reconcile(replicaset.Observed(rs, tuple(view.all(Pod)), (), view.now))
 
 
 WEB: dict[str, Any] = {

@@ -20,8 +20,14 @@ from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.autoscaling import vertical
 from pybernetes.services.controller.core.autoscaling.checkpoints import StoredCheckpoints
 from pybernetes.services.controller.core.autoscaling.recommender import Usage
-from pybernetes.services.controller.core.workloads import replicaset
-from tests.support.controller_world import ROUNDS_MAX, Faults, Loop, View, World
+from tests.support.controller_world import (
+    ROUNDS_MAX,
+    Faults,
+    Loop,
+    View,
+    World,
+    reconcile_replicaset,
+)
 
 RECOMMENDED = {"cpu": "25m", "memory": "262144k"}
 FAULTS = st.builds(
@@ -66,10 +72,6 @@ def reconcile_vpa(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
             now=view.now,
         )
     )
-
-
-def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
-    return replicaset.reconcile(replicaset.Observed(rs, tuple(view.all(Pod)), (), view.now))
 
 
 def world_of(replicas: int, mode: str) -> WorldWithAdmission:

@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from pybernetes.api.apps_v1 import ReplicaSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import patch, timestamps
 from pybernetes.machinery.resource import Json
@@ -30,7 +31,8 @@ from pybernetes.services.controller.core.actions import (
     RecheckAt,
     RecordEvent,
 )
-from pybernetes.services.controller.core.ownership import adoption_patch
+from pybernetes.services.controller.core.ownership import adoption_patch, controller_of
+from pybernetes.services.controller.core.workloads import replicaset
 
 ROUNDS_MAX = 300
 """The maximum number of reconcile rounds before the simulation counts as not converging."""
@@ -126,6 +128,15 @@ class Faults:
         """
         self.crashes = iter(crashes)
         self.lags = iter(lags)
+
+
+def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
+    candidates = tuple(
+        pod
+        for pod in view.all(Pod)
+        if (ref := controller_of(pod.metadata)) is None or ref.uid == rs.metadata.uid
+    )
+    return replicaset.reconcile(replicaset.Observed(rs, candidates, (), view.now))
 
 
 def ready_nodes(world: "World") -> int:

@@ -34,11 +34,11 @@ def main() -> int:
     os.environ["PATH"] = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
     etcd = ("etcd", "etcdctl") if arguments.store == ETCD else ()
     if missing := unmet("root", "ip", "nft", "kubectl", "busybox", *etcd):
-        _echo(f"Chaos on several machines needs more: {remedy(missing)}")
+        print(f"Chaos on several machines needs more: {remedy(missing)}")
         return 1
     failed = []
     for seed in arguments.seeds:
-        _echo(f"Seed {seed}: {arguments.machines} machines, store: {arguments.store}")
+        print(f"Seed {seed}: {arguments.machines} machines, store: {arguments.store}")
         plan = Plan(
             schedule(seed, arguments.seconds, arguments.machines),
             seed,
@@ -57,9 +57,9 @@ def main() -> int:
             shutil.rmtree(directory)
         else:
             failed.append(seed)
-            _echo(f"Seed {seed} failed. Logs: {directory}/*/data/logs")
+            print(f"Seed {seed} failed. Logs: {directory}/*/data/logs")
     passed = "The planted bug was found." if arguments.plant else "All checks passed."
-    _echo(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
+    print(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
     return bool(failed)
 
 
@@ -67,19 +67,19 @@ def _passes(plan: Plan, directory: Path) -> bool:
     started_s = time.monotonic()
     try:
         with crashes.collecting() as reports, Lab(directory) as lab:
-            result = run(plan, lab, _echo)
+            result = run(plan, lab, print)
             crashed = reports()
     # a command failed: continue with the next seed
     except (AssertionError, ExceptionGroup) as error:
-        _echo("".join(traceback.format_exception(error)))
+        print("".join(traceback.format_exception(error)))
         return False
     by_invariant = violations(result.observed)
-    _echo(f"  {_summary(result)}; {time.monotonic() - started_s:.0f} s in all")
+    print(f"  {_summary(result)}; {time.monotonic() - started_s:.0f} s in all")
     for name, texts in by_invariant.items():
         for text in texts[:SHOWN_MAX]:
-            _echo(f"  {name} is broken: {text}")
+            print(f"  {name} is broken: {text}")
     for report in crashed[:SHOWN_MAX]:
-        _echo(report)
+        print(report)
     return not crashed and (
         by_invariant.keys() >= set(plan.planted) if plan.planted else not by_invariant
     )
@@ -116,10 +116,6 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _echo(text: str) -> None:
-    sys.stdout.write(text + "\n")
-    sys.stdout.flush()
-
-
 if __name__ == "__main__":
+    sys.stdout.reconfigure(line_buffering=True)
     sys.exit(main())

@@ -1,5 +1,7 @@
 """OpenAPI v3: the parts that kubectl explain and kubectl apply use."""
 
+import json
+import re
 from typing import Any
 
 import pytest
@@ -10,13 +12,8 @@ LOADED = scheme.load()
 APPS = openapi.document(LOADED, "apps", "v1")
 
 
-def references(value: Any) -> set[str]:
-    if isinstance(value, dict):
-        direct = {value["$ref"]} if isinstance(value.get("$ref"), str) else set()
-        return direct.union(*(references(item) for item in value.values()))
-    if isinstance(value, list):
-        return set().union(*(references(item) for item in value))
-    return set()
+def references(document: Any) -> set[str]:
+    return set(re.findall(r'"\$ref": "(.*?)"', json.dumps(document)))
 
 
 @pytest.mark.parametrize("place", LOADED.group_versions())

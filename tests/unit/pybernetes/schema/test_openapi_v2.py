@@ -1,6 +1,7 @@
 """OpenAPI v2: the same API in one document."""
 
 import json
+import re
 from typing import Any
 
 from pybernetes.schema import openapi_v2, scheme
@@ -9,13 +10,8 @@ LOADED = scheme.load()
 DOCUMENT = openapi_v2.document(LOADED)
 
 
-def references(value: Any) -> set[str]:
-    if isinstance(value, dict):
-        direct = {value["$ref"]} if isinstance(value.get("$ref"), str) else set()
-        return direct.union(*(references(item) for item in value.values()))
-    if isinstance(value, list):
-        return set().union(*(references(item) for item in value))
-    return set()
+def references(document: Any) -> set[str]:
+    return set(re.findall(r'"\$ref": "(.*?)"', json.dumps(document)))
 
 
 def test_every_reference_resolves() -> None:
