@@ -210,7 +210,7 @@ bench: setup  ## run most benchmarks, and print their figures (25 minutes)
 bench-ratios: export RECORD = 1
 bench-ratios: export PATH := $(CURDIR)/.clients/bin:$(PATH)
 bench-ratios: BENCH = $(BIN)/python tests/benchmarks/bench_
-bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, 35 minutes)
+bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, 50 minutes)
 	$(BENCH)cluster.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)copies.py
