@@ -10,11 +10,11 @@ import asyncio
 import json
 import statistics
 import tempfile
-import time
 from collections.abc import Callable
 from pathlib import Path
 
 from bench_apiserver import cpu_s
+from bench_cluster import duration_s
 from playwright.sync_api import Browser, Page, expect
 from scale_load import NAMESPACE, deployment, rolled_out
 
@@ -85,7 +85,7 @@ def first_view(browser: Browser, cluster: LocalCluster, rounds: int) -> None:
             page.goto(console.link)
             seconds.append(page.evaluate("window.shown") / 1e3)
             kilobytes = (page.evaluate(TRANSFERRED) + sum(map(len, frames))) / 1e3
-    peer_s = timed(lambda: cluster.kubectl("get", "nodes,deployments,pods,services", "-A"))
+    peer_s = duration_s(lambda: cluster.kubectl("get", "nodes,deployments,pods,services", "-A"))
     median_s = statistics.median(seconds)
     print(f"first view: {median_s:.2f} s, {kilobytes:.0f} KB; kubectl get: {peer_s:.2f} s")
 
@@ -140,14 +140,8 @@ def idle(view: str, page: Page, console_pid: int) -> None:
     print(f"idle on the {view} view: console {shares[0]:.2%} of a core, browser {shares[1]:.2%}")
 
 
-def timed(work: Callable[[], object]) -> float:
-    started_s = time.perf_counter()
-    work()
-    return time.perf_counter() - started_s
-
-
 def report(label: str, work: Callable[[], object]) -> None:
-    print(f"{label}: {timed(work):.2f} s", flush=True)
+    print(f"{label}: {duration_s(work):.2f} s", flush=True)
 
 
 if __name__ == "__main__":

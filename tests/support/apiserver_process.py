@@ -137,6 +137,16 @@ class ApiServerProcess:
         process.terminate()
         return process.wait(20)
 
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Run the store and the API server inside the block."""
+        try:
+            self.start_store()
+            self.start_apiserver()
+            yield
+        finally:
+            self.stop_all()
+
     def stop_all(self) -> None:
         """Kill all remaining processes; under coverage, let the API server save its data first."""
         if "COVERAGE_PROCESS_CONFIG" in os.environ and (server := self._running.get("apiserver")):
@@ -324,9 +334,5 @@ def running_apiserver(
     server = ApiServerProcess(directory, engine)
     if with_accounts:
         server.disabled_plugins = ""
-    try:
-        server.start_store()
-        server.start_apiserver()
+    with server.running():
         yield server
-    finally:
-        server.stop_all()

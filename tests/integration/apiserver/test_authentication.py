@@ -86,12 +86,8 @@ def server(
         "--requestheader-allowed-names=proxy",
         "--requestheader-uid-headers=X-Remote-Uid",
     )
-    try:
-        process.start_store()
-        process.start_apiserver()
+    with process.running():
         yield process
-    finally:
-        process.stop_all()
 
 
 def _add_certificates(server: ApiServerProcess, directory: Path) -> None:

@@ -67,12 +67,8 @@ def server(
     file = directory / "authorization.yaml"
     file.write_text(yaml.safe_dump(config))
     process = ApiServerProcess(directory, "pybernetes", flags=(f"--authorization-config={file}",))
-    try:
-        process.start_store()
-        process.start_apiserver()
+    with process.running():
         yield process
-    finally:
-        process.stop_all()
 
 
 def test_webhook_allows_denies_or_defers_to_rbac(

@@ -45,9 +45,7 @@ def test_bootstrap_skips_webhooks_and_does_not_recreate_storage_class(
     tmp_path: Path,
 ) -> None:
     server = ApiServerProcess(tmp_path, "pybernetes")
-    try:
-        server.start_store()
-        server.start_apiserver()
+    with server.running():
         server.request("DELETE", f"{CLASSES}/standard")
         assert classes_after_a_restart(server) == []
         server.request("DELETE", TRACKING)  # as in clusters that predate the default StorageClass
@@ -67,5 +65,3 @@ def test_bootstrap_skips_webhooks_and_does_not_recreate_storage_class(
         server.request("DELETE", TRACKING)
         assert classes_after_a_restart(server) == ["mine"]
         assert server.request("GET", TRACKING)[0] == 200
-    finally:
-        server.stop_all()

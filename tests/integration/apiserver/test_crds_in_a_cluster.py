@@ -15,15 +15,9 @@ SCALE = {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size"}
 
 
 @pytest.fixture(scope="module")
-def one_node(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(runtime="fake") as cluster:
         yield cluster
-
-
-@pytest.fixture
-def namespaced(one_node: Cluster) -> Iterator[Pyb]:
-    with one_node.namespace() as pyb:
-        yield pyb
 
 
 def create_crd(pyb: Pyb, plural: str, **version_fields: Any) -> None:
@@ -42,10 +36,10 @@ def machine(kind: str, name: str, owner: Any = None, **spec: Any) -> dict[str, A
     return obj
 
 
-def test_dependents_of_a_custom_resource_are_garbage_collected(namespaced: Pyb) -> None:
-    create_crd(namespaced, "pressers")
-    (press,) = namespaced.apply(machine("Presser", "big"))
-    namespaced.apply(
+def test_dependents_of_a_custom_resource_are_garbage_collected(pyb: Pyb) -> None:
+    create_crd(pyb, "pressers")
+    (press,) = pyb.apply(machine("Presser", "big"))
+    pyb.apply(
         machine("Presser", "small", press),
         {
             "apiVersion": "v1",
@@ -53,15 +47,15 @@ def test_dependents_of_a_custom_resource_are_garbage_collected(namespaced: Pyb) 
             "metadata": machine("", "notes", press)["metadata"],
         },
     )
-    namespaced.delete("pressers", "big")
-    namespaced.settle()
-    assert namespaced.list("pressers") == []
-    assert "notes" not in {item.metadata.name for item in namespaced.list(ConfigMap)}
+    pyb.delete("pressers", "big")
+    pyb.settle()
+    assert pyb.list("pressers") == []
+    assert "notes" not in {item.metadata.name for item in pyb.list(ConfigMap)}
 
 
 @pytest.mark.parametrize("wrong", [{}, {"name": "other"}], ids=str)
 def test_a_wrong_owner_reference_does_not_affect_other_dependents(
-    one_node: Cluster, namespaced: Pyb, wrong: dict[str, str]
+    pyb_cluster: Cluster, pyb: Pyb, wrong: dict[str, str]
 ) -> None:
     def config_map(name: str, *owners: Any) -> dict[str, Any]:
         metadata = {"name": name, "ownerReferences": list(owners)}
@@ -71,24 +65,24 @@ def test_a_wrong_owner_reference_does_not_affect_other_dependents(
         pyb.settle()
         return {each.metadata.name for each in pyb.list(ConfigMap)} - {"kube-root-ca.crt"}
 
-    (owner,) = namespaced.apply(config_map("owner"))
+    (owner,) = pyb.apply(config_map("owner"))
     uid = owner["metadata"]["uid"]
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}
-    with one_node.namespace() as elsewhere:
-        place = namespaced if wrong else elsewhere
+    with pyb_cluster.namespace() as elsewhere:
+        place = pyb if wrong else elsewhere
         place.apply(config_map("copy", reference | wrong))
         assert "copy" not in names(place)
-    namespaced.apply(config_map("child", reference))
-    assert names(namespaced) == {"owner", "child"}
+    pyb.apply(config_map("child", reference))
+    assert names(pyb) == {"owner", "child"}
 
 
-def test_namespace_deletion_deletes_custom_resources(one_node: Cluster, namespaced: Pyb) -> None:
-    create_crd(namespaced, "lathes")
-    with one_node.namespace() as pyb:
+def test_namespace_deletion_deletes_custom_resources(pyb_cluster: Cluster, pyb: Pyb) -> None:
+    create_crd(pyb, "lathes")
+    with pyb_cluster.namespace() as pyb:
         pyb.apply(machine("Lathe", "one"))
         name = pyb.namespace
-    namespaced.wait("namespaces", name, "delete")
-    assert one_node.run(_remaining_lathes(one_node, name)) == []
+    pyb.wait("namespaces", name, "delete")
+    assert pyb_cluster.run(_remaining_lathes(pyb_cluster, name)) == []
 
 
 async def _remaining_lathes(cluster: Cluster, namespace: str) -> list[Any]:
@@ -96,26 +90,26 @@ async def _remaining_lathes(cluster: Cluster, namespace: str) -> list[Any]:
     return await access.client.list_raw(await access.resource("lathes"), namespace)
 
 
-def test_custom_resources_are_counted_by_quotas(namespaced: Pyb) -> None:
+def test_custom_resources_are_counted_by_quotas(pyb: Pyb) -> None:
     hard = {f"count/drills.{GROUP}": "1"}
     quota = {"kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": hard}}
-    namespaced.apply({"apiVersion": "v1", **quota})
-    create_crd(namespaced, "drills")
-    namespaced.wait(ResourceQuota, "few", lambda item: item.status.used)
-    namespaced.apply(machine("Drill", "one"))
-    namespaced.wait(ResourceQuota, "few", lambda item: item.status.used == hard)
+    pyb.apply({"apiVersion": "v1", **quota})
+    create_crd(pyb, "drills")
+    pyb.wait(ResourceQuota, "few", lambda item: item.status.used)
+    pyb.apply(machine("Drill", "one"))
+    pyb.wait(ResourceQuota, "few", lambda item: item.status.used == hard)
     with pytest.raises(errors.Forbidden, match="exceeded quota: few"):
-        namespaced.apply(machine("Drill", "two"))
-    namespaced.delete("drills", "one")
-    namespaced.settle()
-    namespaced.apply(machine("Drill", "two"))
+        pyb.apply(machine("Drill", "two"))
+    pyb.delete("drills", "one")
+    pyb.settle()
+    pyb.apply(machine("Drill", "two"))
 
 
-def test_hpa_scales_a_custom_resource_with_a_scale_subresource(namespaced: Pyb) -> None:
-    create_crd(namespaced, "mills", subresources={"scale": SCALE})
-    namespaced.apply(machine("Mill", "one", size=1))
+def test_hpa_scales_a_custom_resource_with_a_scale_subresource(pyb: Pyb) -> None:
+    create_crd(pyb, "mills", subresources={"scale": SCALE})
+    pyb.apply(machine("Mill", "one", size=1))
     target = {"apiVersion": f"{GROUP}/v1", "kind": "Mill", "name": "one"}
     spec = {"scaleTargetRef": target, "minReplicas": 3, "maxReplicas": 5}
     hpa = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "spec": spec}
-    namespaced.apply({**hpa, "metadata": {"name": "one"}})
-    namespaced.wait("mills", "one", lambda item: item["spec"]["size"] == 3)
+    pyb.apply({**hpa, "metadata": {"name": "one"}})
+    pyb.wait("mills", "one", lambda item: item["spec"]["size"] == 3)

@@ -39,12 +39,8 @@ def configure(directory: Path, *keys: str) -> Path:
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[ApiServerProcess]:
     process = ApiServerProcess(tmp_path, "pybernetes")
-    try:
-        process.start_store()
-        process.start_apiserver()
+    with process.running():
         yield process
-    finally:
-        process.stop_all()
 
 
 async def stored_value(server: ApiServerProcess, name: str) -> bytes:

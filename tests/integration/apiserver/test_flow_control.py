@@ -66,12 +66,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProces
     process.flags = ("--enable-priority-and-fairness",)
     ca = issuer.make_ca(process.pki)
     process.certificates[FLOODER] = issuer.issue(ca, FLOODER, [], [], process.pki)
-    try:
-        process.start_store()
-        process.start_apiserver()
+    with process.running():
         yield process
-    finally:
-        process.stop_all()
 
 
 @pytest.mark.quick

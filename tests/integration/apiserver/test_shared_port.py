@@ -29,12 +29,8 @@ def api(
     server = ApiServerProcess(tmp_path_factory.mktemp("api"), engines()[-1])
     if request.param == "one port":
         server.grpc_port = server.port
-    try:
-        server.start_store()
-        server.start_apiserver()
+    with server.running():
         yield server
-    finally:
-        server.stop_all()
 
 
 async def test_object_written_over_rest_is_readable_over_grpc(api: ApiServerProcess) -> None:

@@ -147,9 +147,7 @@ def test_nesting_depth_and_patch_operation_limits_are_enforced(kube: ApiServerPr
 def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path, flag: str) -> None:
     server = ApiServerProcess(tmp_path, "pybernetes")
     server.store_flags = (f"--quota-backend-bytes={4 * MIB}",)
-    try:
-        server.start_store()
-        server.start_apiserver()
+    with server.running():
         server.request("POST", PATH, secret("grows", 1))
         responses = [
             server.request("PUT", f"{PATH}/grows", secret("grows", MIB // 2 + number))
@@ -161,5 +159,3 @@ def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path, flag
         server.flags = (flag,)
         server.start_apiserver()
         until(lambda: server.request("POST", PATH, secret("next", 1))[0], 201)
-    finally:
-        server.stop_all()

@@ -72,12 +72,8 @@ def harness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
             *("--oidc-client-id=kubernetes", "--oidc-username-prefix=-"),
             "--enable-priority-and-fairness",
         )
-        try:
-            server.start_store()
-            server.start_apiserver()
+        with server.running():
             yield instance
-        finally:
-            server.stop_all()
 
 
 def deployment(name: str, **spec: Any) -> dict[str, Any]:

@@ -50,12 +50,8 @@ def server(tmp_path):
         *(f"--audit-policy-file={tmp_path / 'policy.yaml'}", "--audit-log-compress"),
         *(f"--audit-log-path={tmp_path / 'audit' / 'audit.log'}", "--audit-log-maxsize=1"),
     )
-    try:
-        server.start_store()
-        server.start_apiserver()
+    with server.running():
         yield server
-    finally:
-        server.stop_all()
 
 
 def children(pid):

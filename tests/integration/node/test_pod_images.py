@@ -48,15 +48,9 @@ def registry() -> Iterator[ImageRegistry]:
 
 
 @pytest.fixture(scope="module")
-def with_images(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(images="auto") as cluster:
         yield cluster
-
-
-@pytest.fixture
-def pyb(with_images: Cluster) -> Iterator[Pyb]:
-    with with_images.namespace("images") as namespace:
-        yield namespace
 
 
 def pod(name: str, image: str, **container: Any) -> dict[str, Any]:

@@ -14,15 +14,9 @@ NODES = {"node-1", "node-2", "node-3"}
 
 
 @pytest.fixture(scope="module")
-def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[Cluster]:
     with pyb_factory(runtime="fake", nodes=3) as started:
         yield started
-
-
-@pytest.fixture
-def pyb(cluster: Cluster, kubectl: None) -> Iterator[Pyb]:
-    with cluster.namespace() as namespaced:
-        yield namespaced
 
 
 def agent(image: str = "v1", strategy: Json | None = None, **spec: Any) -> Json:

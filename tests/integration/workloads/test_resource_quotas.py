@@ -15,15 +15,9 @@ pytestmark = pytest.mark.quick
 
 
 @pytest.fixture(scope="module")
-def one_node(pyb_factory: Clusters) -> Iterator[Cluster]:
+def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(runtime="fake") as cluster:
         yield cluster
-
-
-@pytest.fixture
-def ns(one_node: Cluster) -> Iterator[Pyb]:
-    with one_node.namespace() as pyb:
-        yield pyb
 
 
 def create_quota(pyb: Pyb, hard: dict[str, str], **spec: Any) -> None:
@@ -45,31 +39,31 @@ def pod(name: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def test_pod_is_charged_at_admission_and_released_on_deletion(ns: Pyb) -> None:
-    create_quota(ns, {"pods": "1", "requests.cpu": "1"})
-    ns.apply(pod("first", resources={"requests": {"cpu": "600m"}}))
-    assert ns.get(ResourceQuota, "small").status.used == {
+def test_pod_is_charged_at_admission_and_released_on_deletion(pyb: Pyb) -> None:
+    create_quota(pyb, {"pods": "1", "requests.cpu": "1"})
+    pyb.apply(pod("first", resources={"requests": {"cpu": "600m"}}))
+    assert pyb.get(ResourceQuota, "small").status.used == {
         "pods": "1",
         "requests.cpu": "600m",
     }
     text = "exceeded quota: small, requested: pods=1, used: pods=1, limited: pods=1"
     with pytest.raises(Forbidden, match=text):
-        ns.apply(pod("second", resources={"requests": {"cpu": "100m"}}))
+        pyb.apply(pod("second", resources={"requests": {"cpu": "100m"}}))
     with pytest.raises(Forbidden, match="must specify requests.cpu for: c"):
-        ns.apply(pod("second"))
-    ns.delete("pod", "first")
-    assert used(ns) == {"pods": "0", "requests.cpu": "0"}
+        pyb.apply(pod("second"))
+    pyb.delete("pod", "first")
+    assert used(pyb) == {"pods": "0", "requests.cpu": "0"}
 
 
-def test_concurrent_creates_cannot_exceed_the_quota(ns: Pyb) -> None:
-    create_quota(ns, {"count/configmaps": "20"})  # one ConfigMap already exists
+def test_concurrent_creates_cannot_exceed_the_quota(pyb: Pyb) -> None:
+    create_quota(pyb, {"count/configmaps": "20"})  # one ConfigMap already exists
 
     async def create_all() -> Counter[str]:
-        client = (await ns.cluster.access()).client
+        client = (await pyb.cluster.access()).client
 
         async def create_one(number: int) -> str:
             try:
-                await client.create(ConfigMap, {"metadata": {"name": f"m{number}"}}, ns.namespace)
+                await client.create(ConfigMap, {"metadata": {"name": f"m{number}"}}, pyb.namespace)
             except Forbidden as error:
                 return error.message.partition("exceeded ")[2]
             return ""
@@ -78,15 +72,15 @@ def test_concurrent_creates_cannot_exceed_the_quota(ns: Pyb) -> None:
             creates = [tasks.create_task(create_one(number)) for number in range(60)]
         return Counter(task.result() for task in creates)
 
-    before = int(used(ns)["count/configmaps"])
+    before = int(used(pyb)["count/configmaps"])
     message = "quota: small, requested: count/configmaps=1, used: count/configmaps=20, limited: "
-    results = ns.cluster.run(create_all())
+    results = pyb.cluster.run(create_all())
     assert results == {"": 20 - before, f"{message}count/configmaps=20": 40 + before}
-    assert len(ns.list("configmaps")) == 20
-    assert used(ns) == {"count/configmaps": "20"}
+    assert len(pyb.list("configmaps")) == 20
+    assert used(pyb) == {"count/configmaps": "20"}
 
 
-def test_object_count_quotas_cover_any_resource(ns: Pyb) -> None:
+def test_object_count_quotas_cover_any_resource(pyb: Pyb) -> None:
     hard = {
         "count/deployments.apps": "2",
         "count/replicasets.apps": "2",
@@ -98,31 +92,31 @@ def test_object_count_quotas_cover_any_resource(ns: Pyb) -> None:
         "services.nodeports": "1",
         "count/widgets.example.com": "1",
     }
-    create_quota(ns, hard)
-    ns.kubectl("create", "deployment", "web", "--image=web")
-    ns.kubectl("create", "secret", "generic", "key")
-    ns.kubectl("create", "service", "nodeport", "web", "--tcp=80")
+    create_quota(pyb, hard)
+    pyb.kubectl("create", "deployment", "web", "--image=web")
+    pyb.kubectl("create", "secret", "generic", "key")
+    pyb.kubectl("create", "service", "nodeport", "web", "--tcp=80")
     template = {"metadata": {"labels": {"a": "b"}}, "spec": pod("")["spec"]}
     spec = {"replicas": 0, "selector": {"a": "b"}, "template": template}
     old = {"apiVersion": "v1", "kind": "ReplicationController", "metadata": {"name": "old"}}
-    ns.apply({**old, "spec": spec})
+    pyb.apply({**old, "spec": spec})
     load_balancer = {"type": "LoadBalancer", "ports": [{"port": 80}]}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "balanced"}}
     with pytest.raises(Forbidden, match=r"requested: services\.nodeports=1"):
-        ns.apply({**service, "spec": load_balancer})
+        pyb.apply({**service, "spec": load_balancer})
     counts = {name: "1" for name in hard if "widgets" not in name}
-    assert used(ns) == {**counts, "services.loadbalancers": "0"}
+    assert used(pyb) == {**counts, "services.loadbalancers": "0"}
     for kind, name in (
         *(("deployment", "web"), ("secret", "key"), ("service", "web")),
         ("replicationcontroller", "old"),
     ):
-        ns.delete(kind, name)
-    assert used(ns) == {**dict.fromkeys(counts, "0"), "resourcequotas": "1"}
+        pyb.delete(kind, name)
+    assert used(pyb) == {**dict.fromkeys(counts, "0"), "resourcequotas": "1"}
 
 
-def test_storage_requests_are_charged_to_their_storage_class(ns: Pyb) -> None:
+def test_storage_requests_are_charged_to_their_storage_class(pyb: Pyb) -> None:
     gold = "gold.storageclass.storage.k8s.io/requests.storage"
-    create_quota(ns, {"requests.storage": "5Gi", gold: "1Gi"})
+    create_quota(pyb, {"requests.storage": "5Gi", gold: "1Gi"})
 
     def claim(name: str, size: str) -> dict[str, Any]:
         resources = {"requests": {"storage": size}}
@@ -136,53 +130,53 @@ def test_storage_requests_are_charged_to_their_storage_class(ns: Pyb) -> None:
             "spec": spec,
         }
 
-    ns.apply(claim("small", "600Mi"))
+    pyb.apply(claim("small", "600Mi"))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        ns.apply(claim("large", "600Mi"))
-    assert used(ns) == {"requests.storage": "600Mi", gold: "600Mi"}
+        pyb.apply(claim("large", "600Mi"))
+    assert used(pyb) == {"requests.storage": "600Mi", gold: "600Mi"}
 
 
-def test_status_hard_is_reconciled_to_spec_hard(ns: Pyb) -> None:
-    create_quota(ns, {"cpu": "1"})
+def test_status_hard_is_reconciled_to_spec_hard(pyb: Pyb) -> None:
+    create_quota(pyb, {"cpu": "1"})
     wrong = '-p={"status":{"hard":{"cpu":"2"}}}'
-    ns.kubectl("patch", "quota/small", "--subresource=status", "--type=merge", wrong)
-    ns.settle()
-    assert ns.get(ResourceQuota, "small").status.hard == {"cpu": "1"}
-    ns.kubectl("patch", "quota/small", "--type=merge", '-p={"spec":{"hard":{"cpu":"3"}}}')
-    ns.settle()
-    assert ns.get(ResourceQuota, "small").status.hard == {"cpu": "3"}
+    pyb.kubectl("patch", "quota/small", "--subresource=status", "--type=merge", wrong)
+    pyb.settle()
+    assert pyb.get(ResourceQuota, "small").status.hard == {"cpu": "1"}
+    pyb.kubectl("patch", "quota/small", "--type=merge", '-p={"spec":{"hard":{"cpu":"3"}}}')
+    pyb.settle()
+    assert pyb.get(ResourceQuota, "small").status.hard == {"cpu": "3"}
 
 
-def test_terminating_scope_counts_only_pods_with_a_deadline(ns: Pyb) -> None:
-    create_quota(ns, {"pods": "1"}, scopes=["Terminating"])
-    ns.apply(pod("endless"))
-    ns.apply(pod("short", activeDeadlineSeconds=3600))
+def test_terminating_scope_counts_only_pods_with_a_deadline(pyb: Pyb) -> None:
+    create_quota(pyb, {"pods": "1"}, scopes=["Terminating"])
+    pyb.apply(pod("endless"))
+    pyb.apply(pod("short", activeDeadlineSeconds=3600))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        ns.apply(pod("another", activeDeadlineSeconds=3600))
-    assert used(ns) == {"pods": "1"}
+        pyb.apply(pod("another", activeDeadlineSeconds=3600))
+    assert used(pyb) == {"pods": "1"}
 
 
-def test_best_effort_scope_counts_only_best_effort_pods(ns: Pyb) -> None:
-    create_quota(ns, {"pods": "1"}, scopes=["BestEffort"])
-    ns.apply(pod("burstable", resources={"requests": {"cpu": "1"}}))
-    ns.apply(pod("besteffort"))
+def test_best_effort_scope_counts_only_best_effort_pods(pyb: Pyb) -> None:
+    create_quota(pyb, {"pods": "1"}, scopes=["BestEffort"])
+    pyb.apply(pod("burstable", resources={"requests": {"cpu": "1"}}))
+    pyb.apply(pod("besteffort"))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        ns.apply(pod("another"))
-    assert used(ns) == {"pods": "1"}
+        pyb.apply(pod("another"))
+    assert used(pyb) == {"pods": "1"}
 
 
-def test_limit_range_applies_defaults_and_enforces_the_maximum(ns: Pyb) -> None:
+def test_limit_range_applies_defaults_and_enforces_the_maximum(pyb: Pyb) -> None:
     limits = [{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]
     metadata = {"name": "usual"}
-    ns.apply(
+    pyb.apply(
         {"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": limits}}
     )
-    create_quota(ns, {"limits.cpu": "300m"})
-    ns.apply(pod("silent"))
-    [container] = ns.get(Pod, "silent").spec.containers
+    create_quota(pyb, {"limits.cpu": "300m"})
+    pyb.apply(pod("silent"))
+    [container] = pyb.get(Pod, "silent").spec.containers
     assert container.resources.limits == container.resources.requests == {"cpu": "200m"}
     text = "maximum cpu usage per Container is 1, but limit is 2"
     with pytest.raises(Forbidden, match=text):
-        ns.apply(pod("large", resources={"limits": {"cpu": "2"}}))
+        pyb.apply(pod("large", resources={"limits": {"cpu": "2"}}))
     with pytest.raises(Forbidden, match=r"requested: limits\.cpu=200m, used: limits\.cpu=200m"):
-        ns.apply(pod("another"))
+        pyb.apply(pod("another"))

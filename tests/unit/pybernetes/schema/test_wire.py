@@ -15,14 +15,10 @@ from pybernetes.schema.wire_parts import varint
 from tests.support import kube_messages
 from tests.support.random_trees import tree_of
 
+from .test_normalise import type_of
+
 KINDS = [type_ for type_ in scheme.load().types if type_.kind is not None]
 SEEDS_PER_KIND = 4
-
-
-def type_of(kind: str, group: str = "", version: str = "v1") -> Type:
-    schema_type = scheme.load().kind(group, version, kind)
-    assert schema_type is not None
-    return schema_type
 
 
 POD = type_of("Pod")

@@ -40,9 +40,11 @@ class _Stop(Exception):
 
 
 @asynccontextmanager
-async def running(fake: FakeObjects, **flags: Any) -> AsyncIterator[None]:
+async def running(
+    fake: FakeObjects, listen: str = "127.0.0.1:0", **flags: Any
+) -> AsyncIterator[None]:
     """Run the controller service inside the block; an exception in it fails the test."""
-    config = Config(listen="127.0.0.1:0", apiserver=fake.target, **flags)
+    config = Config(listen=listen, apiserver=fake.target, **flags)
     try:
         async with AsyncExitStack() as resources, asyncio.TaskGroup() as tasks:
             service = await start(config, tasks, resources)

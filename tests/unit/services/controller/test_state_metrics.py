@@ -4,7 +4,7 @@ clients.
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from typing import Any
 
 import aiohttp
@@ -13,36 +13,26 @@ import pytest
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node
 from pybernetes.services.controller import state_metrics
-from pybernetes.services.controller.app import LEASE, start
-from pybernetes.services.controller.config import Config
+from pybernetes.services.controller.app import LEASE
 from pybernetes.testing.ports import free_port
 from tests.support.objects import FakeObjects
+
+from .test_app import running
 
 WAIT_S = 45
 NODE = 'kube_node_spec_unschedulable{node="n"} 0\n'
 NO_LEADER = "this controller is not the leader, and knows of no other\n"
 
 
-class _Stop(Exception):
-    pass
-
-
 @asynccontextmanager
 async def controller(fake: FakeObjects, **flags: Any) -> AsyncIterator[aiohttp.ClientSession]:
     """Run a controller without any control loop, and yield a client of its status port."""
     listen = f"127.0.0.1:{free_port()}"
-    config = Config(listen=listen, apiserver=fake.target, controllers=(), **flags)
-    try:
-        async with AsyncExitStack() as resources, asyncio.TaskGroup() as tasks:
-            service = await start(config, tasks, resources)
-            try:
-                async with aiohttp.ClientSession(f"http://{listen}") as session:
-                    yield session
-            finally:
-                await service.drain()
-            raise _Stop
-    except* _Stop:
-        pass
+    async with (
+        running(fake, listen=listen, controllers=(), **flags),
+        aiohttp.ClientSession(f"http://{listen}") as session,
+    ):
+        yield session
 
 
 @pytest.fixture
