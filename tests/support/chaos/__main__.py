@@ -30,7 +30,7 @@ def main() -> int:
     results, failed = [], []
     planted = (arguments.plant,) if arguments.plant else ()
     if arguments.runtime == "docker" and (missing := unmet("docker")):
-        print(f"RUNTIME=docker needs more: {remedy(missing)}")
+        _echo(f"RUNTIME=docker needs more: {remedy(missing)}")
         return 1
     for seed in arguments.seeds:
         plan = Plan(
@@ -41,28 +41,28 @@ def main() -> int:
             transport=arguments.transport,
         )
         note = "" if DISK in plan.kinds else " (not root: the disk is not filled)"
-        print(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
+        _echo(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
         directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
         try:
             with crashes.collecting() as reports:
-                results.append(result := run(plan, directory, print))
+                results.append(result := run(plan, directory, _echo))
                 crashed = reports()
         except ClusterError as error:
-            print(f"{error}\nSeed {seed} failed; see {directory}")
+            _echo(f"{error}\nSeed {seed} failed; see {directory}")
             return 1
         except KeyboardInterrupt:
             shutil.rmtree(directory)
             return 130
         by_invariant = violations(result.history)
-        print("\n".join((_verdict(result, by_invariant), *crashed[:SHOWN_MAX])))
+        _echo("\n".join((_verdict(result, by_invariant), *crashed[:SHOWN_MAX])))
         if not crashed and ((arguments.plant in by_invariant) if planted else not by_invariant):
             shutil.rmtree(directory)
         else:
             failed.append(seed)
-            print(f"Seed {seed} failed. Logs: {directory / 'logs'}")
-    print("\n" + _summary(results))
+            _echo(f"Seed {seed} failed. Logs: {directory / 'logs'}")
+    _echo("\n" + _summary(results))
     passed = "The planted bug was found." if planted else "All invariants held."
-    print(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
+    _echo(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
     return bool(failed)
 
 
@@ -122,6 +122,10 @@ def _refusals_s(result: Result) -> Iterator[float]:
             yield 0.0 if first is later[0] else first.started_s - kill.started_s
 
 
+def _echo(text: str) -> None:
+    sys.stdout.write(text + "\n")
+    sys.stdout.flush()
+
+
 if __name__ == "__main__":
-    sys.stdout.reconfigure(line_buffering=True)
     sys.exit(main())

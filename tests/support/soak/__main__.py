@@ -29,12 +29,12 @@ def main() -> int:
     if missing := unmet("helm", *(["docker"] if arguments.runtime == "docker" else [])):
         parser.error(f"missing {' and '.join(missing)}: {remedy(missing)}")
     directory = Path(tempfile.mkdtemp(prefix="soak-"))
-    result = run(arguments.minutes * 60, directory, print, arguments.runtime)
-    print(report(result))
+    result = run(arguments.minutes * 60, directory, _echo, arguments.runtime)
+    _echo(report(result))
     if result.problems:
         lines = (",".join(map(str, (*key, *values))) for key, values in result.samples.items())
         (samples := directory / "samples.csv").write_text("\n".join(lines) + "\n")
-        print(f"Logs: {directory / 'cluster' / 'logs'}\nMeasurements: {samples}")
+        _echo(f"Logs: {directory / 'cluster' / 'logs'}\nMeasurements: {samples}")
         return 1
     shutil.rmtree(directory)
     return 0
@@ -60,6 +60,10 @@ def report(result: Result) -> str:
     return "\n".join([*lines, "", *(result.problems or [passed])])
 
 
+def _echo(text: str) -> None:
+    sys.stdout.write(text + "\n")
+    sys.stdout.flush()
+
+
 if __name__ == "__main__":
-    sys.stdout.reconfigure(line_buffering=True)
     sys.exit(main())

@@ -34,11 +34,11 @@ def main() -> int:
     os.environ["PATH"] = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
     etcd = ("etcd", "etcdctl") if arguments.store == ETCD else ()
     if missing := unmet("root", "ip", "nft", "kubectl", "busybox", *etcd):
-        print(f"Chaos on several machines needs more: {remedy(missing)}")
+        _echo(f"Chaos on several machines needs more: {remedy(missing)}")
         return 1
     failed = []
     for seed in arguments.seeds:
-        print(f"Seed {seed}: {arguments.machines} machines, store: {arguments.store}")
+        _echo(f"Seed {seed}: {arguments.machines} machines, store: {arguments.store}")
         plan = Plan(
             schedule(seed, arguments.seconds, arguments.machines),
             seed,
@@ -57,9 +57,9 @@ def main() -> int:
             shutil.rmtree(directory)
         else:
             failed.append(seed)
-            print(f"Seed {seed} failed. Logs: {directory}/*/data/logs")
+            _echo(f"Seed {seed} failed. Logs: {directory}/*/data/logs")
     passed = "The planted bug was found." if arguments.plant else "All checks passed."
-    print(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
+    _echo(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
     return bool(failed)
 
 
@@ -67,19 +67,19 @@ def _passes(plan: Plan, directory: Path) -> bool:
     started_s = time.monotonic()
     try:
         with crashes.collecting() as reports, Lab(directory) as lab:
-            result = run(plan, lab, print)
+            result = run(plan, lab, _echo)
             crashed = reports()
     # a command failed: continue with the next seed
     except (AssertionError, ExceptionGroup) as error:
-        print("".join(traceback.format_exception(error)))
+        _echo("".join(traceback.format_exception(error)))
         return False
     by_invariant = violations(result.observed)
-    print(f"  {_summary(result)}; {time.monotonic() - started_s:.0f} s in all")
+    _echo(f"  {_summary(result)}; {time.monotonic() - started_s:.0f} s in all")
     for name, texts in by_invariant.items():
         for text in texts[:SHOWN_MAX]:
-            print(f"  {name} is broken: {text}")
+            _echo(f"  {name} is broken: {text}")
     for report in crashed[:SHOWN_MAX]:
-        print(report)
+        _echo(report)
     return not crashed and (
         by_invariant.keys() >= set(plan.planted) if plan.planted else not by_invariant
     )
@@ -116,6 +116,10 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+def _echo(text: str) -> None:
+    sys.stdout.write(text + "\n")
+    sys.stdout.flush()
+
+
 if __name__ == "__main__":
-    sys.stdout.reconfigure(line_buffering=True)
     sys.exit(main())
