@@ -78,9 +78,9 @@ def test_a_wrong_owner_reference_does_not_affect_other_dependents(
 
 def test_namespace_deletion_deletes_custom_resources(pyb_cluster: Cluster, pyb: Pyb) -> None:
     create_crd(pyb, "lathes")
-    with pyb_cluster.namespace() as pyb:
-        pyb.apply(machine("Lathe", "one"))
-        name = pyb.namespace
+    with pyb_cluster.namespace() as deleted:
+        deleted.apply(machine("Lathe", "one"))
+        name = deleted.namespace
     pyb.wait("namespaces", name, "delete")
     assert pyb_cluster.run(_remaining_lathes(pyb_cluster, name)) == []
 
