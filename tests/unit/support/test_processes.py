@@ -36,6 +36,28 @@ def test_time_is_virtual_and_a_deadlock_is_detected() -> None:
         run(main())
 
 
+def test_a_task_group_cancels_its_tasks_in_the_same_order_in_every_run() -> None:
+    orders: list[list[int]] = []
+    kept: list[asyncio.Task[None]] = []  # so that the next run's tasks have other addresses
+
+    async def wait(number: int) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            orders[-1].append(number)
+
+    async def main() -> None:
+        orders.append([])
+        async with asyncio.timeout(1), asyncio.TaskGroup() as tasks:
+            kept.extend(tasks.create_task(wait(number)) for number in range(50))
+
+    for _ in range(2):
+        with pytest.raises(TimeoutError):
+            run(main())
+    assert len(orders[0]) == 50
+    assert orders[0] == orders[1]
+
+
 def test_each_process_has_its_own_clock() -> None:
     async def main() -> None:
         loop = running_loop()
