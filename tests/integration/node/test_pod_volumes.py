@@ -84,11 +84,14 @@ def wait_for_logs(cluster: LocalCluster, name: str) -> str:
     return cluster.kubectl("logs", name)
 
 
-def wait_unmounted(directory: Path) -> None:
-    """Wait until nothing below a directory is mounted. A pod's phase is reported before that."""
-    with open("/proc/self/mountinfo") as changes:
-        while str(directory) in Path("/proc/self/mountinfo").read_text():
-            assert any(select.select([], [], [changes], 60)), f"{directory} stays mounted"
+def wait_unmounted(cluster: LocalCluster, text: str) -> None:
+    """Wait until no line of mountinfo contains `text`. A pod's phase is reported before that."""
+    mountinfo = Path("/proc/self/mountinfo")
+    with mountinfo.open() as changes:
+        while left := [line for line in mountinfo.read_text().splitlines() if text in line]:
+            if not any(select.select([], [], [changes], 60)):
+                warnings = cluster.kubectl("events", "--types=Warning")
+                pytest.fail("\n".join(["Still mounted:", *left, warnings]))
 
 
 def config(kind: str, name: str, **texts: str) -> dict[str, Any]:
@@ -268,7 +271,7 @@ def test_csi_volumes_are_mounted_expanded_and_unmounted(cluster: LocalCluster, d
     assert str(disks) not in Path("/proc/self/mountinfo").read_text()
     apply(cluster, pod("ends", "", {"inline": volumes["inline"]}, nodeName="node-1"))
     wait_for_logs(cluster, "ends")
-    wait_unmounted(disks)  # another pod may need the volume before this one is deleted
+    wait_unmounted(cluster, str(disks))  # another pod may need the volume before this is deleted
 
 
 @pytest.fixture
@@ -303,4 +306,4 @@ def test_local_pv_on_a_block_device_is_formatted_once_and_mounted(
     for name, lines in (("formats", ["1"]), ("mounts", ["1", "1"])):
         apply(cluster, pod(name, program, volumes, securityContext={"runAsUser": 7, "fsGroup": 8}))
         assert wait_for_logs(cluster, name).split() == lines
-    wait_unmounted(Path(f"{empty_disk} "))
+    wait_unmounted(cluster, f"{empty_disk} ")
