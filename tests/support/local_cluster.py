@@ -138,11 +138,11 @@ class LocalCluster:
         status = json.loads(run(self.program, "status", *self._data_dir_flag, "--json"))
         return {process["name"]: process for process in status["processes"]}
 
-    def memory_mib(self) -> dict[str, float]:
-        """Return the PSS of each process, including the supervisor."""
+    def memory_mib(self, field: str = "Pss") -> dict[str, float]:
+        """Return the memory of each process, including the supervisor."""
         pids = {name: process["pid"] for name, process in self.processes().items()}
         pids["supervisor"] = run_dir.locked_by(self.data_dir / "run")
-        return {name: memory_mib(pid) for name, pid in pids.items()}
+        return {name: memory_mib(pid, field) for name, pid in pids.items()}
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> int:
         """Send a signal to a process of the control plane; return its pid.
@@ -162,12 +162,12 @@ class LocalCluster:
         return Lines(["kubectl", *arguments], self.environment)
 
 
-def memory_mib(pid: int) -> float:
-    """Return the proportional set size (PSS) of a process."""
+def memory_mib(pid: int, field: str = "Pss") -> float:
+    """Return a field of a process's smaps_rollup; by default, the proportional set size (PSS)."""
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
-        if line.startswith("Pss:"):
+        if line.startswith(f"{field}:"):
             return int(line.split()[1]) / 1024
-    raise ValueError(f"no Pss of {pid}")
+    raise ValueError(f"no {field} of {pid}")
 
 
 class Lines:

@@ -18,8 +18,8 @@ from pybernetes.operations.up import bring_up
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
 from tests.support.traces import interfaces, traces
 
-IDLE_MIB_MAX = 170 if sys.version_info < (3, 12) else 215
-"""Measured: about 155 MiB on Python 3.11, and 190 MiB on 3.14."""
+IDLE_MIB_MAX = 180 if sys.version_info < (3, 12) else 195
+"""Anonymous memory. Measured: about 164 MiB on Python 3.11, and 177 MiB on 3.14."""
 
 
 def pids_of(cluster: LocalCluster) -> dict[str, int]:
@@ -125,7 +125,7 @@ def test_an_idle_cluster_uses_little_memory(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "cluster")
     try:
         subprocess.run(cluster.up_command, check=True)  # a fork would share the fork server's pages
-        memory = cluster.memory_mib()
+        memory = cluster.memory_mib("Pss_Anon")  # the share of files depends on other processes
     finally:
         cluster.down()
     assert sum(memory.values()) < IDLE_MIB_MAX, memory
