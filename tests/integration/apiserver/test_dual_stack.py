@@ -71,9 +71,8 @@ def test_a_cluster_becomes_dual_stack_and_allocates_and_releases_both(ours: Envi
     assert allocated(ours.request, "b") == []
 
 
-def changes(rng: random.Random) -> dict[str, Any]:
+def changes(rng: random.Random, four: str, six: str) -> dict[str, Any]:
     """Return some fields of a spec. None omits one, and `first` keeps its first item."""
-    four, six = "10.0.0.20", "fd00:10::20"
     choices: dict[str, list[Any]] = {
         "type": ["ClusterIP", "ClusterIP", "NodePort", "ExternalName"],
         "selector": [{"a": "b"}],
@@ -87,11 +86,19 @@ def changes(rng: random.Random) -> dict[str, Any]:
 
 
 def history(request: Callable[..., Any], seed: int, *, checks_addresses: bool) -> Iterator[Any]:
-    """Write one Service several times; yield each change with its result."""
+    """Write one Service several times; yield each change with its result.
+
+    No address is requested after its release: kube-apiserver may still report it as allocated.
+    """
     rng, path = random.Random(seed), f"{SERVICES}/a"
     stored: dict[str, Any] = {}
+    numbers = range(10 + 4 * seed, 14 + 4 * seed)
+    families = [f"10.0.0.{n}" for n in numbers], [f"fd00:10::{n:x}" for n in numbers]
+    used: set[str] = set()
     for _ in range(8):
-        change = changes(rng)
+        used.update(held := stored.get("clusterIPs", ()))
+        four, six = (next(ip for ip in each if ip in held or ip not in used) for each in families)
+        change = changes(rng, four, six)
         spec = {**(stored if rng.random() < 0.7 else {}), "externalName": "a.test"}
         for key, value in change.items():
             spec[key] = spec.get(key, [])[:1] if value == "first" else value
