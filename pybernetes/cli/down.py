@@ -2,8 +2,9 @@
 
 import argparse
 
-from pybernetes.cluster import run_dir
-from pybernetes.cluster.spec import load
+from pybernetes.cluster import run_dir, subordinate_data
+from pybernetes.cluster.moves import DisplacedError
+from pybernetes.cluster.spec import ClusterError, load
 from pybernetes.operations.machines import local
 from pybernetes.operations.up import purge, stop
 
@@ -17,7 +18,15 @@ def add_command(commands: Commands) -> None:
 
 
 def _down(arguments: argparse.Namespace) -> int:
-    if load(directory := data_dir(arguments)) is None:
+    try:
+        saved = load(directory := data_dir(arguments))
+    except DisplacedError as error:
+        if not (arguments.purge and error.is_copy):
+            raise
+        purge(directory)  # the processes and containers that it names are the original's
+        print("The copy is deleted.")
+        return 0
+    if saved is None:
         other = other_users_cluster(arguments) + own_clusters(arguments, ["down"])
         print(f"There is no cluster in {directory}; nothing to stop.{other}")
         return 0
@@ -27,7 +36,13 @@ def _down(arguments: argparse.Namespace) -> int:
     if arguments.purge:
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():
             print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
-        purge(spec.data_dir)
+        lost = subordinate_data.restriction(spec)
+        try:
+            purge(spec.data_dir)
+        except OSError as error:
+            if lost is None:
+                raise
+            raise ClusterError(f"cannot delete {error.filename}: {lost}") from error
         print("The cluster is down.")
     else:
         other = "" if supervisor else own_clusters(arguments, ["down"])

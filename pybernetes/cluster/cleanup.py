@@ -16,16 +16,21 @@ def has_pods(spec: ClusterSpec) -> bool:
 
 
 def clean(
-    spec: ClusterSpec, close_inherited: Callable[[], None] = lambda: None, remove_pods: bool = False
+    spec: ClusterSpec,
+    close_inherited: Callable[[], None] = lambda: None,
+    remove_pods: bool = False,
+    has_networks: bool = True,
 ) -> None:
     """Stop the pods, and undo the rest, concurrently. Raises ClusterError with the failures.
 
-    `close_inherited` closes this process's descriptors in a fork.
+    `close_inherited` closes this process's descriptors in a fork. Without `has_networks`, the
+    routes and rules for its CIDRs are another cluster's.
     """
     proxy = Process("proxy", "pybernetes-proxy", (*proxy_flags(spec), REMOVE), "")
     flag = REMOVE if remove_pods or (spec.run / run_dir.DISCARD_PODS).exists() else STOP
     agents = _agents(spec, range(1, NODES_MAX + 1), flag)
-    _undo(spec, agents if spec.is_loopback_only else [*agents, proxy], close_inherited)
+    has_proxy = has_networks and not spec.is_loopback_only
+    _undo(spec, [*agents, proxy] if has_proxy else agents, close_inherited)
     if spec.privileged:  # last: both the agents and the proxy had rules in it
         from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 

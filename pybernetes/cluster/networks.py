@@ -150,6 +150,16 @@ def reserve_all(spec: ClusterSpec, names: Collection[str] = FLAGS) -> list[socke
     return [] if spec.is_loopback_only else [reserve(name, getattr(spec, name)) for name in names]
 
 
+def are_taken(spec: ClusterSpec) -> bool:
+    """Return whether a running cluster, such as a copy of this one, has its Service network."""
+    try:
+        for each in reserve_all(spec, ["service_cidr"]):
+            each.close()
+    except ClusterError:
+        return True
+    return False
+
+
 def reserve(name: str, cidr: str) -> socket.socket:
     """Reserve the CIDR of a ClusterSpec field until the socket is closed. Raises ClusterError."""
     reservation = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

@@ -366,7 +366,8 @@ class ClusterSpec:
 def load(data_dir: Path) -> ClusterSpec | None:
     """Return the cluster of a data directory, or None if there is none yet.
 
-    Raises ClusterError if the directory has other content, or an unsupported format.
+    Raises ClusterError if the directory has other content or an unsupported format, or cannot be
+    used where it was moved or copied to.
     """
     path = data_dir / "cluster.json"
     if data_dir.is_file():
@@ -380,10 +381,16 @@ def load(data_dir: Path) -> ClusterSpec | None:
             )
         return None
     try:
-        content: Any = json.loads(path.read_text())
+        content: Any = json.loads(text := path.read_text())
         format_version = content["format"]
         types: Any = {each.name: each.type for each in fields(ClusterSpec)}
         if format_version in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
+            if (recorded := Path(content.get("data_dir", data_dir))) != data_dir:
+                from .moves import locate  # it imports this module
+
+                data_dir = locate(data_dir, recorded)
+                old, new = (json.dumps(f"{each}/")[:-1] for each in (recorded, data_dir))
+                content = json.loads(text.replace(old, new))  # settings may name its files
             values = {key: value for key, value in content.items() if key in types}
             values.update(data_dir=data_dir, added_nodes=marked_nodes(data_dir / ADDED_NODES))
             for key, value in values.items():

@@ -18,6 +18,8 @@ WITHOUT_PRIVILEGES: Final = (
 )
 _USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
 """A second cluster: a rootless one cannot become root's."""
+_PERSIST: Final = " | sudo tee -a /etc/sysctl.d/60-pybernetes.conf"
+"""Follows a `sysctl`: after a reboot without namespaces, files of subordinate IDs are unusable."""
 
 
 class Restriction(NamedTuple):
@@ -35,17 +37,19 @@ class Restriction(NamedTuple):
 # Namespaces.
 APPARMOR: Final = Restriction(
     "AppArmor restricts unprivileged user namespaces",
-    "sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0",
+    f"sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0{_PERSIST}",
 )
 USER_NAMESPACES_OFF: Final = Restriction(
-    "unprivileged user namespaces are disabled", "sudo sysctl kernel.unprivileged_userns_clone=1"
+    "unprivileged user namespaces are disabled",
+    f"sudo sysctl kernel.unprivileged_userns_clone=1{_PERSIST}",
 )
 NAMESPACE_LIMIT: Final = Restriction(
     "a limit on namespaces in /proc/sys/user is reached",
     "sudo sysctl "
     + " ".join(
         f"user.max_{each}_namespaces=65536" for each in ("user", "net", "mnt", "pid", "ipc", "uts")
-    ),
+    )
+    + _PERSIST,
 )
 UNPRIVILEGED_CONTAINER: Final = Restriction(
     "Pybernetes runs in an unprivileged container, which forbids namespaces and mounts",

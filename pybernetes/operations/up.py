@@ -17,6 +17,7 @@ from pybernetes.cluster import (
     data_dirs,
     forks,
     launch,
+    moves,
     networks,
     old_proxy,
     platforms,
@@ -292,7 +293,7 @@ def prepare(
     for name in launch.overridden(spec, os.environ):
         print(f"Warning: {name} is ignored: `up` sets this flag", file=sys.stderr)
     spec.data_dir.chmod(0o700)  # the user may have created the directory
-    if spec != saved:
+    if spec != saved or not moves.is_recorded(spec.data_dir):
         save(spec)
     if is_new:
         store_data.allow_first_start(spec)
@@ -470,7 +471,7 @@ def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False
     if not is_clean or (remove_pods and cleanup.has_pods(spec)):
         run_dir.terminate_all(spec.run, STOP_TIMEOUT_S)
         rootless.stop(spec)
-        cleanup.clean(spec, remove_pods=remove_pods)
+        cleanup.clean(spec, remove_pods=remove_pods, has_networks=not networks.are_taken(spec))
     launch.forget(spec)
 
 
@@ -480,7 +481,8 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     from pybernetes.services.nodeagent.volumes.directories import remove
 
     systemd.remove(directory)
-    for each in directory.iterdir():
+    # cluster.json last, so that a purge that has failed can be repeated
+    for each in sorted(directory.iterdir(), key=lambda each: each.name == "cluster.json"):
         if each.is_dir() and not each.is_symlink():
             if each.name != CLUSTERS:
                 remove(each)
@@ -491,6 +493,6 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
         [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
     )
     for each in (directory, *parent_dirs):
-        if keeps_directory or any(each.iterdir()):
+        if keeps_directory or each.is_symlink() or any(each.iterdir()):
             return
         each.rmdir()

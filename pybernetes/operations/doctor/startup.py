@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.host_restrictions import RESTART
 
 
 def notes(spec: ClusterSpec) -> Iterator[str]:
     """Yield notes and warnings about the host, for a cluster that has just started."""
-    from pybernetes.cluster import host_network, rootless
+    from pybernetes.cluster import host_network, rootless, subordinate_data
     from pybernetes.services.nodeagent.runtime.choice import NO_ENGINE, recorded_runtime
 
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
@@ -19,7 +20,9 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         *host_network.firewall_restrictions(spec),
         *host_network.route_restrictions(spec),
     ]
-    if not spec.privileged and spec.images == "always":
+    if lost := subordinate_data.restriction(spec):
+        restrictions.append(lost._replace(fix=f"{lost.fix}; then {RESTART}"))
+    elif not spec.privileged and spec.images == "always":
         from pybernetes.cluster.host_isolation import namespace_restriction, user_id_restriction
 
         if (ids := user_id_restriction(spec)) and not namespace_restriction():

@@ -36,6 +36,8 @@ HOST_FILES = f"{VOLUME}/host"
 """The prefix for copies of host files; the file's absolute path on the host follows."""
 ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
 """Matches the container's data directory in paths that also exist on the host."""
+ORIGIN = "origin"
+"""The file with the data directory's own path, by which a copy of it is recognised."""
 MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
 """For `modprobe`. Unlike --volume, it fails if the engine's host lacks the directory."""
 
@@ -59,6 +61,7 @@ class Container:
         content = asdict(self)
         del content["directory"]
         replace_file(self.directory / data_dirs.IN_DOCKER, json.dumps(content, indent=2).encode())
+        replace_file(self.directory / ORIGIN, os.fsencode(self.directory))
 
     def inspect(self) -> dict[str, Any] | None:
         """Return Docker's description of the container; None if there is none."""
@@ -244,7 +247,7 @@ def of(directory: Path) -> Container:
     """
     file = directory / data_dirs.IN_DOCKER
     try:
-        return Container(directory, **json.loads(file.read_bytes()))
+        container = Container(directory, **json.loads(file.read_bytes()))
     except FileNotFoundError:
         digest = hashlib.sha256(os.fsencode(directory)).hexdigest()[:8]
         return Container(
@@ -252,3 +255,12 @@ def of(directory: Path) -> Container:
         )
     except (ValueError, TypeError) as error:
         raise ClusterError(f"{file} is damaged, or from a newer release: {error}") from error
+    with suppress(FileNotFoundError, PermissionError):  # it was moved, or an older release made it
+        origin = Path(os.fsdecode((directory / ORIGIN).read_bytes()))
+        original = origin / data_dirs.IN_DOCKER
+        if not original.samefile(file) and container.name in original.read_text():
+            raise ClusterError(
+                f"{directory} is a copy of {origin}, and the data of both is in one Docker volume;"
+                " delete the copy with `rm -r`"
+            )
+    return container

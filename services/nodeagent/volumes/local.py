@@ -7,6 +7,7 @@ is removed only afterwards.
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from pybernetes.api.core_v1 import PersistentVolume
@@ -19,10 +20,11 @@ from pybernetes.machinery import errors, well_known
 from pybernetes.tasks import TaskGroup
 
 from ..config import Config
+from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Local
 from ..host import folders
 from ..uninterrupted import finish
-from . import directories, paths
+from . import directories, paths, provisioned
 from .freezer import Freezer
 
 WORKERS = 4
@@ -30,11 +32,6 @@ WORKERS = 4
 COPY_RETRY_S = 30.0
 
 log = get_logger("local-volumes")
-
-
-def root_of(data_dir: Path) -> Path:
-    """Return the parent directory of local PVs, which outlive pods and the agent."""
-    return data_dir.absolute() / "local-volumes"
 
 
 class LocalVolumes:
@@ -48,7 +45,8 @@ class LocalVolumes:
         self._freezer = freezer
         self._client = client
         self._node = config.node_name
-        self._root = root_of(config.data_dir)
+        self._data_dir = config.data_dir
+        self._root = provisioned.root_of(config.data_dir)
         selector = f"{local_volumes.NODE}={config.node_name}"
         self._volumes = informers.of(PersistentVolume, label_selector=selector)
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
@@ -64,6 +62,8 @@ class LocalVolumes:
 
     async def run(self) -> None:
         """Copy and remove directories until cancelled."""
+        with suppress(OSError):  # on a full disk; the next mount tries again
+            provisioned.mark_used(self._data_dir)
         try:
             async with TaskGroup() as tasks:
                 for _ in range(WORKERS):
@@ -102,7 +102,8 @@ class LocalVolumes:
         name, failure = volume.metadata.name, ""
         try:
             await self._copy(source_of(volume), volume)
-        except OSError as error:
+            provisioned.mark_used(self._data_dir)
+        except (OSError, ConfigError) as error:
             subject = f'volume "{source_of(volume)}" on node "{self._node}"'
             failure = f"failed to copy {subject}: {error}"
             log.warning("cannot copy the volume", volume=name, why=failure)
@@ -110,15 +111,15 @@ class LocalVolumes:
         await report_copy(self._client, volume, failure)
 
     async def _copy(self, source_name: str, volume: PersistentVolume) -> None:
-        """Create a PV's directory as a copy, unless it exists. Raises OSError."""
+        """Create a PV's directory as a copy, unless it exists. Raises OSError, ConfigError."""
         source, target = self._volumes.get("", source_name), self._root / volume.metadata.name
         if target.exists():
             return
         if source is None:
             raise OSError("it no longer exists")
-        if not (self._is_managed(source) and self._is_managed(volume)):
+        if not (provisioned.is_managed(source) and provisioned.is_managed(volume)):
             raise OSError(f"it is not in {self._root}")
-        if (self._root / source_name).exists():
+        if provisioned.locate(self._data_dir, source).exists():
             await self._run_copy(self._root / source_name, target)
             log.info("directory copied", volume=target.name, source=source_name)
         elif awaits_cleanup(source) or local_volumes.SNAPSHOTS in source.metadata.annotations:
@@ -133,17 +134,14 @@ class LocalVolumes:
         path = self._root / name
         partial = _partial(path)
         is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
-        if is_deleted and self._is_managed(volume) and path.exists():
+        if is_deleted and provisioned.is_managed(volume) and path.exists():
             async with self._freezer.changing():
                 path.rename(partial)  # so that no copy starts from a half-removed directory
         if partial.exists():
             await asyncio.to_thread(directories.remove, partial)
             log.info("directory removed", volume=name)
+        provisioned.forget(self._data_dir, name)
         await remove_finalizer(self._client, volume)
-
-    def _is_managed(self, volume: PersistentVolume) -> bool:
-        source = volume.spec.local
-        return source is not None and Path(source.path) == self._root / volume.metadata.name
 
     async def _run_copy(self, source: Path, target: Path) -> None:
         """Run `directories.py`; its duration depends on the volume's size. Raises OSError."""

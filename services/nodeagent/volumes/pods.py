@@ -1,13 +1,15 @@
 """The volume manager: sets up, mounts, updates and tears down the volumes of this node's pods."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from contextlib import suppress
+from dataclasses import field, replace
 from functools import partial
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.clock import SystemClock
 from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config
@@ -22,7 +24,7 @@ from ..host import mounting
 from ..host.privileges import is_root
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
 from ..uninterrupted import in_thread
-from . import directories, files, layers, ownership, remote
+from . import directories, files, layers, ownership, paths, provisioned, remote
 from .csi.driver import Driver
 from .csi.mounter import CsiMounter
 from .csi.registry import Registry
@@ -56,6 +58,7 @@ class PodVolumes:
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers)
         self._disks = Disks()
+        self._started = SystemClock().now().replace(microsecond=0)
         self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
         self.on_change: Callable[[str], None] = lambda _uid: None
         """Called with the UID of a pod whose volumes have become available or need an update."""
@@ -83,7 +86,8 @@ class PodVolumes:
     ) -> ContainerVolumes:
         """Set up a pod's volumes and return a container's mounts. Raises ConfigError."""
         uid = pod.metadata.uid
-        resolved = declared = self._contents(pod, references, ip, is_mounted=uid in self._written)
+        declared = self._contents(pod, references, ip, is_mounted=uid in self._written)
+        resolved = declared = [await self._located(pod, each, references) for each in declared]
         if self._node_paths.is_used:
             resolved = await in_thread(lambda: [*map(self._node_paths.locate, declared)])
         volume_paths = await self._prepare(pod, resolved)
@@ -174,6 +178,31 @@ class PodVolumes:
         finally:
             self.metrics.resolved(pod, resolved)
         return resolved
+
+    async def _located(self, pod: Pod, content: Content, references: References) -> Content:
+        """Give a provisioned PV its directory, which the first mount creates. Raises NotMounted."""
+        if not isinstance(content, Local):
+            return content
+        volume, data_dir = references.persistent_volumes[content.volume], self._config.data_dir
+        if volume is None or not provisioned.is_managed(volume):
+            return content
+
+        def create(local: Local) -> tuple[Local, bool]:
+            path = provisioned.locate(data_dir, volume)
+            is_new = not path.exists()
+            paths.local(local := replace(local, path=str(path)))
+            with suppress(OSError):  # on a full disk; the next mount tries again
+                provisioned.mark_used(data_dir)
+            return local, is_new
+
+        try:
+            content, is_new = await in_thread(create, content)
+        except (ConfigError, OSError) as error:
+            raise setup_error(label(content), error) from error
+        if is_new and (volume.metadata.creation_timestamp or self._started) < self._started:
+            text = f'Volume "{content.volume}" starts empty: this node has never had its directory'
+            self._recorder.event(pod, "Warning", "EmptyVolume", text)  # as after a restore
+        return content
 
     async def _prepare(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
         uid, group = pod.metadata.uid, fs_group(pod)

@@ -1,0 +1,60 @@
+"""Data directories that are not where their cluster.json says: moved, copied, or behind a symlink.
+
+A cluster's bridge, cgroups, sockets and container labels are named after its path. Its pid files
+and pod records would lead a copy to the processes of the original.
+"""
+
+import json
+import os
+import shlex
+from contextlib import suppress
+from pathlib import Path
+
+from . import run_dir
+from .spec import ClusterError
+
+
+class DisplacedError(ClusterError):
+    """A data directory cannot be used in its new place."""
+
+    def __init__(self, directory: Path, recorded: Path, cause: str) -> None:
+        self.is_copy = os.path.exists(recorded / "cluster.json") and not _is_locked(directory)
+        new, old = shlex.quote(str(directory)), shlex.quote(str(recorded))
+        if self.is_copy:
+            super().__init__(
+                f"{directory} is a copy of {recorded}, made {cause}. To copy a cluster, run"
+                f" `pybernetes save --data-dir {old} FILE` and `pybernetes up --from FILE`;"
+                f" `pybernetes down --purge --data-dir {new}` deletes only this copy"
+            )
+        else:
+            super().__init__(
+                f"{directory} was moved from {recorded} {cause}. Move it back, or link it there"
+                f" with `ln -sT {new} {old}`"
+            )
+
+
+def locate(directory: Path, recorded: Path) -> Path:
+    """Return the path by which a cluster knows its data directory. Raises DisplacedError."""
+    if any(directory.glob("run/*.pid")):
+        cause = "before `pybernetes down` had stopped the cluster"
+    elif any(any(directory.glob(f"nodes/*/{each}/*")) for each in ("docker", "cri")):
+        cause = "while a container engine keeps the containers of its pods"
+    else:
+        return directory
+    if directory in run_dir.supervised():  # older releases did not record a new place
+        return directory
+    with suppress(OSError):  # nothing is there, or another user's directory
+        if recorded.samefile(directory):
+            return recorded
+    raise DisplacedError(directory, recorded, cause)
+
+
+def is_recorded(directory: Path) -> bool:
+    """Return whether a cluster.json names the directory that it is in."""
+    return bool(
+        json.loads((directory / "cluster.json").read_text()).get("data_dir") == str(directory)
+    )
+
+
+def _is_locked(directory: Path) -> bool:
+    return run_dir.locked_by(directory / "run") is not None

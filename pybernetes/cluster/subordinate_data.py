@@ -1,0 +1,49 @@
+"""Finds out whether a rootless cluster has lost access to the files of its subordinate IDs.
+
+No capability applies to the files of IDs that a namespace does not map (user_namespaces(7)).
+"""
+
+import os
+from contextlib import suppress
+
+from pybernetes.machinery.host_restrictions import Restriction
+
+from .spec import ClusterSpec
+
+SAME_RANGE = "restore this user's former lines in /etc/subuid and /etc/subgid"
+
+
+def restriction(spec: ClusterSpec) -> Restriction | None:
+    """Return why the images and PVs that were stored with their owners cannot be used."""
+    volumes = [*spec.data_dir.glob("nodes/*/local-volumes/*")]
+    records = [*spec.image_store.glob("images/*.json")]
+    if os.geteuid() == 0 or not (volumes or records):
+        return None
+    from pybernetes.services.nodeagent.host.volume_owners import has_real_ids
+    from pybernetes.services.nodeagent.runtime.process.shim.users import subordinate_ids
+
+    owners: set[int] = set()
+    has_files = False
+    with suppress(FileNotFoundError):  # the node has just removed one
+        has_files = any(b'-owners"' in each.read_bytes() for each in records)
+        for volume in filter(has_real_ids, volumes) if spec.runtime != "fake" else ():
+            has_files = True
+            with suppress(PermissionError):
+                owners.add(volume.stat().st_uid)
+                owners.update(each.lstat().st_uid for each in volume.iterdir())
+    if not has_files:
+        return None
+    from pybernetes.services.nodeagent.runtime.process import namespaces
+
+    from .host_isolation import subordinate_id_restriction
+
+    first, count = map(int, subordinate_ids("/etc/subuid", os.geteuid()) or (0, 0))
+    if not count or not all(first <= each < first + count for each in owners - {os.geteuid()}):
+        found: Restriction | None = Restriction("their range is gone or has changed", SAME_RANGE)
+    else:
+        found = namespaces.restriction(network=False) or subordinate_id_restriction()
+    return found and Restriction(
+        "this cluster's images or PVs have files of subordinate IDs, which cannot be used or"
+        f" deleted: {found.cause}",
+        found.fix,
+    )

@@ -1,0 +1,68 @@
+"""The directories of provisioned PVs, and the record of those that have existed.
+
+A PV's path is immutable, and names the place that the data directory had when it was provisioned.
+Its directory is always in the current one: the old place may be gone, or another cluster's.
+"""
+
+import os
+from pathlib import Path
+
+from pybernetes.api.core_v1 import PersistentVolume
+from pybernetes.contracts import local_volumes
+
+from ..core.pods.environment import ConfigError
+
+ROOT, USED = "local-volumes", "used-volumes"
+
+
+def root_of(data_dir: Path) -> Path:
+    """Return the parent directory of local PVs, which outlive pods and the agent."""
+    return data_dir.absolute() / ROOT
+
+
+def is_managed(volume: PersistentVolume) -> bool:
+    """Return whether a PV's directory is one that a node agent creates and removes."""
+    source, meta = volume.spec.local, volume.metadata
+    is_in_root = source is not None and source.path.endswith(f"/{ROOT}/{meta.name}")
+    return is_in_root and local_volumes.NODE in meta.labels
+
+
+def locate(data_dir: Path, volume: PersistentVolume) -> Path:
+    """Return a managed PV's directory, which is missing only if it has no data yet.
+
+    Raises ConfigError if its data is lost or elsewhere, and OSError.
+    """
+    assert volume.spec.local is not None
+    path, recorded = root_of(data_dir) / volume.metadata.name, Path(volume.spec.local.path)
+    has_old = recorded != path and os.path.exists(recorded)
+    if not path.exists():
+        if has_old or _marker(data_dir, path.name).exists():
+            source = f"move or copy {recorded} there" if has_old else "restore it"
+            raise ConfigError(
+                f"its directory {path} is missing; {source}, or start with an empty one:"
+                f" mkdir -p -m 777 {path}"
+            )
+    elif has_old and not path.samefile(recorded):
+        is_original = any((each / "cluster.json").exists() for each in recorded.parents[3:4])
+        if not is_original and os.listdir(recorded):  # older releases created it again after a move
+            raise ConfigError(f"it has data in both {path} and {recorded}; keep only the first")
+    return path
+
+
+def mark_used(data_dir: Path) -> None:
+    """Record the directories that exist, so that none is created again. Raises OSError."""
+    root = root_of(data_dir)
+    names = {each for each in os.listdir(root) if each[0] != "."} if root.exists() else set()
+    if names:
+        (data_dir / USED).mkdir(exist_ok=True)
+        for name in names.difference(os.listdir(data_dir / USED)):
+            _marker(data_dir, name).touch()
+
+
+def forget(data_dir: Path, name: str) -> None:
+    """Remove the record of a deleted PV."""
+    _marker(data_dir, name).unlink(missing_ok=True)
+
+
+def _marker(data_dir: Path, name: str) -> Path:
+    return data_dir / USED / name
