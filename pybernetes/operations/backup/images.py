@@ -164,7 +164,7 @@ async def _add(store: Store, saved: Image, source: parts.Source) -> None:
         for suffix in (OWNERS, ""):
             image = replace(image, layers=tuple(x.chain + suffix for x in reversed(saved.layers)))
             loses_owners = saved.has_owners and user_namespace.has_subordinate_ids() and not suffix
-            if not loses_owners and store.hold_all(image, locks):
+            if not loses_owners and store.reuse(image, locks):
                 break
         else:
             blobs = [Blob(str(each.number), 0) for each in saved.layers]

@@ -31,7 +31,7 @@ def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
         return None
     try:
         fcntl.flock(descriptor, kind | (0 if wait else fcntl.LOCK_NB))
-        if _is_same(path, descriptor):
+        if is_same(path, descriptor):
             return descriptor
     except BlockingIOError:
         pass
@@ -87,7 +87,7 @@ def sync(path: Path) -> None:
         os.close(descriptor)
 
 
-def _is_same(path: Path, descriptor: int) -> bool:
+def is_same(path: Path, descriptor: int) -> bool:
     """Return whether `path` still refers to the opened directory."""
     try:
         return os.path.samestat(os.stat(path, follow_symlinks=False), os.fstat(descriptor))

@@ -27,6 +27,7 @@ async def add_image(
     credentials.
     """
     diff_ids = manifests.diff_ids(config, len(manifest.layers))
+    await in_thread(store.open)  # the user may have deleted a part of it
     with ExitStack() as locks:
         image = StoredImage(
             id=manifest.config.digest,

@@ -1,9 +1,10 @@
 """The unpacked layers of images, which all clusters of a user may share.
 
-- `layers/CHAIN/`: a layer's files, named by its chain ID; rootless, they all belong to the user
+- `layers/CHAIN/`: a layer's files, named by `kind` and chain ID; rootless, the user owns them all
 - `layers/CHAIN-owners/`: the same with their owners, which are subordinate IDs of the user
 - `layers/LAYER-UID-GID/`: a copy with one owner, which is kept only while it is in use
 - `making/LAYER/`: a layer that is being unpacked or removed
+- `seals/LAYER`: its `Seal`. Up to version 0.3.0 there were none, and names had no `kind`
 - `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
 
@@ -22,17 +23,31 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from pybernetes.linux.files import sync_directory
+from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.linux.machine import boot_id
 
 from ..core.images.garbage import CachedLayer, surplus_layers
-from ..host import folders, usage
+from ..host import folders, privileges, usage, user_namespace
+from . import seals
+from .seals import Seal
 
 REMOVED = "removed-"
 """The name prefix of directories in `making/` that are being removed."""
 COPY = re.compile(r".+-\d+-\d+")
 CACHE_BYTES_MAX = 10 * 10**9
 """How much is kept of the layers that no cluster refers to."""
+ROOT_KIND, USER_KIND = KINDS = ("r", "u")
+
+
+def kind() -> str:
+    """Return the first letter of the layers that this process unpacks.
+
+    Only the machine's root can give them their owners, devices and `trusted` xattrs.
+    """
+    if not privileges.is_host_root():
+        return USER_KIND
+    is_real = user_namespace.last_ids(os.getpid()).uid == user_namespace.ID_MAX
+    return ROOT_KIND if is_real else USER_KIND
 
 
 class LayerStore:
@@ -48,7 +63,7 @@ class LayerStore:
         if self.is_shared and self.path.stat().st_uid != os.geteuid():
             raise OSError(errno.EPERM, "the image store belongs to another user", str(self.path))
         self.path.chmod(0o700)  # keep non-root users away from the images' setuid programs
-        for name in ("making", "flushed", "clusters", "layers"):
+        for name in ("making", "seals", "flushed", "clusters", "layers"):
             (self.path / name).mkdir(exist_ok=True, mode=0o700)
         boot, boot_file = boot_id().encode(), self.path / "boot"
         with self.exclusive():
@@ -59,6 +74,8 @@ class LayerStore:
                 if record.get("boot", "") is None:  # how earlier releases marked it as flushed
                     flushed.update(record["layers"])
             self._hide_unlocked(self.names() - flushed)
+            for name in self.names() - flushed if self.is_shared else ():
+                self._hide_layer(name)  # it is in use, so the user has tried to delete the store
             boot_file.write_bytes(boot)
 
     @contextmanager
@@ -91,8 +108,7 @@ class LayerStore:
 
         Return None if another process is unpacking the layer or has just finished it.
         """
-        if not (self.path / "layers").exists():  # the user has deleted the store
-            self.open()
+        self.open()  # the user may have deleted the store
         path = self.path / "making" / layer
         path.mkdir(exist_ok=True)
         descriptor = folders.lock(path, folders.EXCLUSIVE)
@@ -114,9 +130,51 @@ class LayerStore:
             os.close(descriptor)
 
     def finish(self, layer: str, descriptor: int) -> None:
-        """Move a complete layer into place, keeping a shared lock on it."""
+        """Seal a layer and move it into place, keeping a shared lock on it; this may be slow."""
+        seal = seals.compute(descriptor, mirror=kind() == ROOT_KIND)
         folders.share(descriptor)
-        (self.path / "making" / layer).rename(self.layer(layer))
+        with self.exclusive():
+            self._write_seal(layer, seal)
+            (self.path / "making" / layer).rename(self.layer(layer))
+
+    def check(self, layer: str, descriptor: int) -> bool:
+        """Return whether a locked layer is intact, and otherwise remove it; this may be slow.
+
+        Containers that already run on it keep its files. An older release's layer is sealed as it
+        is first found.
+        """
+        seal, found = self.seal(layer), None
+        if os.fstat(descriptor).st_uid != os.geteuid():  # root must change nothing for another user
+            return seal is None or seal.digest == seals.compute(descriptor).digest
+        try:
+            with suppress(FileNotFoundError):  # it is being deleted
+                found = seals.compute(descriptor, mirror=not _is_final(seal))
+        except PermissionError:  # only the user namespace that can use its files can list them
+            return True
+        if seal and found and seal.digest == found.digest and not found.is_mirrored:
+            return True
+        self.open()
+        is_intact = found and (seal.digest == found.digest if seal else _is_from_0_3(layer))
+        with self.exclusive():
+            if not folders.is_same(self.layer(layer), descriptor):
+                return False
+            if found and is_intact:
+                with suppress(OSError):  # a full disk must not keep containers from starting
+                    self._write_seal(layer, found)
+                return True
+            self._hide_layer(layer)
+        sync_directory(self.path / "flushed")
+        return False
+
+    def seal(self, layer: str) -> Seal | None:
+        """Return a layer's seal; None if it is missing or damaged."""
+        with suppress(FileNotFoundError, ValueError, TypeError):
+            return Seal(*json.loads((self.path / "seals" / layer).read_bytes()))
+        return None
+
+    def entries(self, layer: str) -> int | None:
+        """Return the number of a layer's files; None if it must be checked before it is used."""
+        return seal.entries if (seal := self.seal(layer)) and _is_final(seal) else None
 
     def use(self, layer: str) -> None:
         """Update a layer's time of last use."""
@@ -145,6 +203,15 @@ class LayerStore:
                         self._marker(name).write_text(str(sizes[name]))
             folders.sync(self.path)
 
+    def migrate(self) -> None:
+        """Seal the layers of older releases; this may be slow."""
+        for name in (x for x in self.names() if _is_from_0_3(x) and self.entries(x) is None):
+            if (descriptor := folders.lock(self.layer(name), folders.SHARED)) is not None:
+                try:
+                    self.check(name, descriptor)
+                finally:
+                    os.close(descriptor)
+
     def sizes(self) -> tuple[dict[str, int], set[str]]:
         """Return the size of each layer, and the layers that a cluster refers to."""
         with self.exclusive():
@@ -166,6 +233,9 @@ class LayerStore:
 
         with self.exclusive():  # new layers stay locked until they are recorded
             self._hide_unlocked(choose(self.names() - self._referenced()))
+            names = self.names()
+            for path in (each for each in _entries(self.path / "seals") if each.name not in names):
+                path.unlink(missing_ok=True)
         errors = []
         for path in _entries(self.path / "making"):
             if path.is_file():  # earlier releases staged records here
@@ -195,12 +265,18 @@ class LayerStore:
         for name in names:
             if (descriptor := folders.lock(self.layer(name), folders.EXCLUSIVE)) is not None:
                 try:
-                    self._marker(name).unlink(missing_ok=True)
-                    self._hide(self.layer(name))
+                    self._hide_layer(name)
                 finally:
                     os.close(descriptor)
         if names:  # or a power failure could leave a marker beside a half-removed layer
             sync_directory(self.path / "flushed")
+
+    def _hide_layer(self, name: str) -> None:
+        self._marker(name).unlink(missing_ok=True)
+        self._hide(self.layer(name))
+
+    def _write_seal(self, layer: str, seal: Seal) -> None:
+        replace_file(self.path / "seals" / layer, json.dumps(seal).encode(), fsync=False)
 
     def _hide(self, path: Path) -> Path:
         """Rename a locked directory to a temporary name, and return the new path."""
@@ -228,6 +304,16 @@ class LayerStore:
 
     def _marker(self, name: str) -> Path:
         return self.path / "flushed" / name
+
+
+def _is_from_0_3(layer: str) -> bool:
+    """Return whether a layer may lack a seal, because version 0.3.0 or earlier unpacked it."""
+    return not (layer.startswith(KINDS) or COPY.fullmatch(layer))
+
+
+def _is_final(seal: Seal | None) -> bool:
+    """Return whether this process needs no `mirror` to read a layer."""
+    return bool(seal and seal.is_mirrored) or kind() != ROOT_KIND
 
 
 def records(directory: Path) -> Iterator[dict[str, Any]]:

@@ -59,7 +59,7 @@ async def ensure(
     They stay locked until `locks` is closed. Raises ImageError.
     """
     if not blobs:
-        locks.callback(os.close, _lock_empty_layer(store))
+        await _ensure_layer(store, EMPTY_LAYER, lambda *_: asyncio.sleep(0), locks)
         return (EMPTY_LAYER,)
     names = tuple(map(layer_name, layer_names(diff_ids)))
     semaphore = asyncio.Semaphore(DOWNLOADS)
@@ -109,27 +109,30 @@ async def _fill(
 async def _ensure_layer(
     store: Store, name: str, fill: Callable[[Path, int], Awaitable[None]], locks: ExitStack
 ) -> None:
-    """Lock an existing layer, or `fill` its locked staging directory and commit it."""
+    """Lock an intact layer, or `fill` its locked staging directory and commit it."""
     # The thread stores its lock itself: a cancelled `in_thread` drops its result.
     pending: list[tuple[Path, int]] = []
 
     def hold_or_begin() -> bool:
         if (lock := store.hold(name)) is not None:
             locks.callback(os.close, lock)
-        elif started := store.begin(name):
+            if store.layers.check(name, lock):
+                return True
+        if started := store.begin(name):
             pending.append(started)
-        return lock is not None or bool(pending)
+        return bool(pending)
+
+    def finish() -> None:
+        store.finish(name, pending[0][1])
+        locks.callback(os.close, pending.pop()[1])
 
     try:
         while not await in_thread(hold_or_begin):  # noqa: ASYNC110 - another process has it
             await asyncio.sleep(POLL_INTERVAL_S)
         if not pending:
             return
-        directory, lock = pending[0]
-        await fill(directory, lock)
-        store.finish(name, lock)
-        pending.clear()
-        locks.callback(os.close, lock)
+        await fill(*pending[0])
+        await in_thread(finish)
     finally:
         if pending:
             await in_thread(store.abandon, *pending[0])
@@ -191,15 +194,6 @@ def _packages() -> tuple[str, ...]:
             if spec is not None and spec.origin is not None:
                 paths.append(str(Path(spec.origin).parents[name.count(".") + 1]))
     return tuple(dict.fromkeys(paths))
-
-
-def _lock_empty_layer(store: Store) -> int:
-    """Create the empty layer if necessary, and return its lock descriptor."""
-    while (lock_fd := store.hold(EMPTY_LAYER)) is None:
-        if (pending := store.begin(EMPTY_LAYER)) is not None:
-            store.finish(EMPTY_LAYER, pending[1])
-            return pending[1]
-    return lock_fd
 
 
 def _inherit_all(top: Path, below: Sequence[Path], implied: Sequence[str]) -> None:

@@ -116,7 +116,8 @@ class Puller:
             return None
         reported = await registry.digest(image.version)  # also checks the login
         digest = image.digest or reported
-        stored = self._store.find(f"{image.name}@{digest}") if digest else None
+        name = f"{image.name}@{digest}"
+        stored = await in_thread(self._store.find_intact, name) if digest else None
         if stored is None or is_outdated(stored):
             return None
         await in_thread(self._store.tag, replace(stored, keys=(key,)), [str(image)])

@@ -5,6 +5,7 @@
 - `shared`: the path of the `LayerStore` that it shares; without it, this directory is its own
 """
 
+import errno
 import hashlib
 import json
 import os
@@ -20,9 +21,17 @@ from pybernetes.primitives.dataclass import dataclass
 from ..core.images.configuration import Configuration, configuration
 from ..host import folders, user_namespace
 from . import location
-from .layer_store import LayerStore, read_record, records
+from .layer_store import LayerStore, kind, read_record, records
 
 OWNERS = "-owners"
+
+
+class DamagedImage(OSError):
+    """A layer has changed since it was unpacked."""
+
+    def __init__(self, layer: Path) -> None:
+        text = "files of an image's layer were deleted or changed; load or pull the image again"
+        super().__init__(errno.EIO, text, str(layer))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,12 +68,12 @@ class ImageEntry:
 
 def layer_name(chain: str) -> str:
     """Return the name of a layer that this process unpacks."""
-    return chain + OWNERS * user_namespace.has_subordinate_ids()
+    return kind() + chain[1:] + OWNERS * user_namespace.has_subordinate_ids()
 
 
 def is_outdated(image: StoredImage) -> bool:
-    """Return whether an image lacks the owners that this process would give it."""
-    return user_namespace.has_subordinate_ids() and not has_owners(image.layers[0])
+    """Return whether this process would unpack an image differently."""
+    return image.layers[0] != layer_name(image.layers[0].removesuffix(OWNERS))
 
 
 def has_owners(layer: str) -> bool:
@@ -124,6 +133,13 @@ class Store:
             digest=entry.get("digest", ""),
             keys=tuple(entry.get("keys", ("",))),
         )
+
+    def find_intact(self, name: str) -> StoredImage | None:
+        """Like `find`, but check the image's layers; this may be slow."""
+        with suppress(DamagedImage), ExitStack() as locks:
+            if (image := self.find(name)) and self.hold_all(image, locks):
+                return image
+        return None
 
     def images(self) -> Iterator[ImageEntry]:
         """Yield every image."""
@@ -218,7 +234,9 @@ class Store:
             get_logger("images").warning("cannot remove unused layers", why=str(error))
 
     def remove_incomplete(self) -> None:
-        """Forget the images that have lost a layer, since they keep their other layers."""
+        """Forget the damaged images, since they keep their other layers; this may be slow."""
+        for id in self._ids():
+            self.find_intact(id)
         with self.layers.exclusive():
             names = self._names()
             for id in self._ids():
@@ -257,14 +275,25 @@ class Store:
         """Take a shared lock on a layer and return its descriptor; None if it is missing."""
         return folders.lock(self.layer(layer), folders.SHARED, wait=True)
 
-    def hold_all(self, image: StoredImage, locks: ExitStack) -> bool:
-        """Lock an image's layers until `locks` is closed; False if one is missing."""
+    def hold_all(self, image: StoredImage, locks: ExitStack, *, check: bool = True) -> bool:
+        """Lock an image's layers until `locks` is closed; False if one is missing.
+
+        `check` may be slow, and raises DamagedImage.
+        """
         for layer in image.layers:
             descriptor = self.hold(layer)
             if descriptor is None:
                 return False
             locks.callback(os.close, descriptor)
+            if check and not self.layers.check(layer, descriptor):
+                raise DamagedImage(self.layer(layer))
         return True
+
+    def reuse(self, image: StoredImage, locks: ExitStack) -> bool:
+        """Lock the layers of a new image, if they are intact and of this process's kind."""
+        with suppress(DamagedImage):
+            return image.layers[0].startswith(kind()) and self.hold_all(image, locks)
+        return False
 
     def begin(self, layer: str) -> tuple[Path, int] | None:
         """See `LayerStore.begin`."""

@@ -28,7 +28,7 @@ from pybernetes.operations.images import load_image, prune_images, remove_images
 from pybernetes.services.nodeagent.core.images.manifests import layer_names
 from pybernetes.services.nodeagent.host import folders
 from pybernetes.services.nodeagent.images import archives, location
-from pybernetes.services.nodeagent.images.store import Store
+from pybernetes.services.nodeagent.images.store import Store, layer_name
 from tests.support.image_layers import Entry, archive, digest_of, layer
 from tests.support.waiting import until
 
@@ -49,7 +49,10 @@ def tar_of(label: str) -> bytes:
 
 
 LABELS = [("base", f"runtime{build % 2}", f"build{build}") for build in range(BUILDS)]
-CHAINS = [layer_names([digest_of(tar_of(each)) for each in labels]) for labels in LABELS]
+CHAINS = [
+    tuple(map(layer_name, layer_names([digest_of(tar_of(each)) for each in labels])))
+    for labels in LABELS
+]
 CONTENTS = {
     name: files_of(label)
     for chain, labels in zip(CHAINS, LABELS, strict=True)

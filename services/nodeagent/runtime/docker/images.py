@@ -90,7 +90,7 @@ class DockerImages:
 
         store, name = Store(directory), f"localhost/volume:{id.partition(':')[2]}"
         await in_thread(store.open, may_share=False)
-        if (stored := store.find(name)) is None:
+        if (stored := await in_thread(store.find_intact, name)) is None:
             archive = directory / "export.tar"
             try:
                 await self._export(id, archive)

@@ -3,11 +3,13 @@
 import asyncio
 import os
 import platform
+import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from threading import Lock, Thread
+from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
@@ -23,13 +25,18 @@ from ...core.images.references import Reference
 from ...core.images.sources import NEVER, mirrors, wants_image
 from ...core.pods.observed import Image
 from ...host import private_dirs
-from ...images.store import Store, StoredImage
+from ...images.store import DamagedImage, Store, StoredImage
 from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, EmitEvent, StartError
 from ..pulling import Pulls, reference_of
 
 if TYPE_CHECKING:
     from ...images.pull import Puller
+
+QUICK_ENTRIES_MAX = 1000
+"""An image with more files is checked after its container's start, which it would delay."""
+CHECK_DELAY_S, CHECK_INTERVAL_S = 1.0, 60.0
+"""How long after that start, and how often at most."""
 
 log = get_logger("images")
 
@@ -83,6 +90,8 @@ class LocalImages:
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._chores: set[Callable[[], None]] = set()
         self._chores_lock = Lock()
+        self._checked_s: dict[str, float] = {}
+        """When the recent checks of large images were requested, by image ID."""
 
     async def start(self) -> None:
         """Open the store."""
@@ -137,12 +146,32 @@ class LocalImages:
         while True:
             await self._pulls.ensure(_ImagesOf(self, config), config, emit)
             image = self.usable(config)
-            if image is not None and await in_thread(self.store.hold_all, image, locks):
-                break  # otherwise the image was just removed
+            try:
+                if image is not None and await in_thread(self._hold, image, locks):
+                    break  # otherwise the image was just removed
+            except DamagedImage as error:
+                emit("ImageDamaged", f'Container image "{config.image}": {error.strerror}')
         self.store.use(image)
         if (name := reference_of(config.image)).digest:  # it now keeps the image, as a tag does
             await in_thread(self.store.tag, image, [str(name)])
         return image
+
+    def _hold(self, image: StoredImage, locks: ExitStack) -> bool:
+        """Lock an image's layers, and check them now or soon. Raises DamagedImage."""
+        entries = [self.store.layers.entries(each) for each in image.layers]
+        is_due = None in entries or sum(filter(None, entries)) <= QUICK_ENTRIES_MAX
+        now_s = time.monotonic()
+        recent = {id: s for id, s in [*self._checked_s.items()] if now_s - s < CHECK_INTERVAL_S}
+        if not is_due and image.id not in recent:
+            self._checked_s = {**recent, image.id: now_s}
+            timer = Timer(CHECK_DELAY_S, self._in_background, [partial(self._check, image)])
+            timer.daemon = True
+            timer.start()
+        return self.store.hold_all(image, locks, check=is_due)
+
+    def _check(self, image: StoredImage) -> None:
+        with ExitStack() as locks:
+            self.store.hold_all(image, locks)
 
     def usable(self, config: ContainerConfig) -> StoredImage | None:
         """Return a container's image if it is present and the pod's credentials allow its use."""
@@ -184,6 +213,7 @@ class LocalImages:
     def _settle(self) -> None:
         self.store.flush()
         self.store.tidy()
+        self.store.layers.migrate()
 
     def _in_background(self, chore: Callable[[], None]) -> None:
         """Do slow work that may be interrupted at any time. A burst of requests runs it once."""

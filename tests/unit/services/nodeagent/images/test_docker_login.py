@@ -110,10 +110,12 @@ async def test_concurrent_pulls_share_one_run_of_a_helper_and_later_ones_do_not(
 async def test_a_missing_helper_and_a_broken_store_are_reported_in_events(configure, tmp_path):
     config = Config(data_dir=tmp_path, docker_login=configure({"credsStore": "gone"}))
     events = {}
-    with ImageRegistry() as registry, ExitStack() as locks:  # the store has no directories
+    (tmp_path / "images/layers").mkdir(parents=True)
+    (tmp_path / "images/making").touch()
+    with ImageRegistry() as registry, ExitStack() as locks:
         container = ContainerConfig(name="main", attempt=0, image=registry.add("app:1", image()))
         with pytest.raises(StartError) as error:
             await LocalImages(config).root_of(container, locks, events.__setitem__)
     assert error.value.reason == "ErrImagePull"
     assert "docker-credential-gone is not on" in events["FailedToRetrieveDockerLogin"]
-    assert "cannot store the image: [Errno 2]" in events["Failed"]
+    assert "cannot store the image: [Errno 17]" in events["Failed"]

@@ -1,0 +1,81 @@
+"""Seals: digests of the names, modes, sizes and modification times of a layer's files.
+
+They reveal files that were deleted, added, truncated or rewritten, without reading any content.
+A seal is the same for every user who can compute it, inside or outside a user namespace.
+"""
+
+import errno
+import hashlib
+import os
+import stat
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ..host.folders import DIRECTORY_FLAGS
+
+OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
+"""Root's overlays read the first; other overlays and the tracer read the second."""
+LISTABLE = stat.S_IRUSR | stat.S_IXUSR
+
+
+class Seal(NamedTuple):
+    """What a layer had when it was unpacked."""
+
+    digest: str
+    entries: int
+    is_mirrored: bool
+    """Whether its opaque directories and whiteouts are marked with both OVERLAY_XATTRS."""
+
+
+def compute(layer: int, *, mirror: bool = False) -> Seal:
+    """Return the seal of an open directory; this may be slow. Raises OSError.
+
+    `mirror` needs CAP_SYS_ADMIN.
+    """
+    entries = []
+    for path, directory, files in _walk(layer):
+        if mirror and _mirror(directory, "opaque") == b"x":  # it has xattr whiteouts
+            for name in (name for name, each in files if stat.S_ISREG(each.st_mode)):
+                _mirror(f"/proc/self/fd/{directory}/{name}", "whiteout")
+        for name, each in files:
+            has_data = stat.S_ISREG(each.st_mode) and each.st_size
+            data = f"{each.st_size} {each.st_mtime_ns // 10**9}" if has_data else ""
+            # the tracer makes files readable for their owner
+            entries.append(f"{path}/{name}\0{each.st_mode | stat.S_IRUSR} {data}\0")
+    digest = hashlib.sha256(os.fsencode("".join(sorted(entries)))).hexdigest()
+    return Seal(digest, len(entries), mirror)
+
+
+def _walk(top: int) -> Iterator[tuple[str, int, list[tuple[str, os.stat_result]]]]:
+    """Yield the path, a descriptor and the entries of each directory that its owner can list."""
+    pending = ["."]
+    while pending:
+        try:
+            directory = os.open(path := pending.pop(), DIRECTORY_FLAGS, dir_fd=top)
+        except OSError as error:
+            if error.errno != errno.ENAMETOOLONG:
+                raise
+            continue
+        try:
+            with os.scandir(directory) as listing:
+                files = [(each.name, each.stat(follow_symlinks=False)) for each in listing]
+            yield path, directory, files
+        finally:
+            os.close(directory)
+        for name, each in files:
+            if stat.S_ISDIR(each.st_mode) and each.st_mode & LISTABLE == LISTABLE:
+                pending.append(f"{path}/{name}")
+
+
+def _mirror(file: int | str, name: str) -> bytes:
+    """Give a file both variants of an overlay xattr if it has one; return the value."""
+    try:
+        present = os.listxattr(file)
+        for source, target in (OVERLAY_XATTRS, OVERLAY_XATTRS[::-1]):
+            if source + name in present:
+                os.setxattr(file, target + name, value := os.getxattr(file, source + name))
+                return value
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+    return b""
