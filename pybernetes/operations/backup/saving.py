@@ -73,6 +73,11 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
     """
     if spec.machine:
         raise ClusterError("a multi-machine cluster cannot be saved; use `pybernetes backup`")
+    if is_down and _was_killed(spec):
+        raise ClusterError(
+            "the cluster's services were killed, and its pods may still write to their volumes;"
+            " run `pybernetes up` or `pybernetes down` first"
+        )
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
     runtime = choice.runtime if choice else spec.runtime
     spec = replace(spec, runtime=runtime) if runtime == "process" else spec
@@ -106,6 +111,12 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
 def is_down(spec: ClusterSpec) -> bool:
     """Return whether none of a cluster's services runs."""
     return run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run)
+
+
+def _was_killed(spec: ClusterSpec) -> bool:
+    """Return whether services have run since the boot, and nothing has cleaned up after them."""
+    booted_s = SystemClock().now().timestamp() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    return any(each.stat().st_mtime > booted_s for each in spec.run.glob("*.pid"))
 
 
 def check_replaceable(target: Destination, name: str) -> str:

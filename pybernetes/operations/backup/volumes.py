@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import stat
+import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -27,7 +28,10 @@ NAMED_MAX: Final = 3
 
 
 def pack(data_dir: Path) -> None:
-    """Pack all PVs, except those that are being copied or removed."""
+    """Pack all PVs, except those that are being copied or removed.
+
+    Raises OSError if a file changes meanwhile: any process of the host can write to a PV.
+    """
     size_bytes = 0
 
     def marked(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
@@ -41,10 +45,12 @@ def pack(data_dir: Path) -> None:
                 each.xattrs.append(REAL_IDS)
             yield each
 
-    for root in sorted(data_dir.glob("nodes/node-*/local-volumes")):
-        names = [name for name in os.listdir(root) if not name.startswith(".")]
+    roots = {each: os.listdir(each) for each in sorted(data_dir.glob("nodes/node-*/local-volumes"))}
+    now_ns = time.time_ns()
+    for root, listed in roots.items():
+        names = [name for name in listed if not name.startswith(".")]
         part = f"volumes-{root.parent.name.removeprefix('node-')}"
-        parts.emit_values(part, marked(trees.read(root, names)))
+        parts.emit_values(part, marked(trees.read(root, names, now_ns)))
     parts.emit_values(SIZE, [size_bytes])
 
 

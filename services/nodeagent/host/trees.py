@@ -10,6 +10,7 @@ stream can reach outside the directory that it is written to.
 import errno
 import os
 import stat
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -59,32 +60,17 @@ Refused = Callable[[str, OSError], None]
 """Handles a device or an extended attribute that cannot be created, given the entry's path."""
 
 
-def read(directory: Path, names: Iterable[str]) -> Iterator[Record]:
+def read(directory: Path, names: Iterable[str], as_of_ns: int | None = None) -> Iterator[Record]:
     """Yield the records of these entries of a directory, and of all below them.
 
-    Raises OSError, whose `filename` is the Path of the entry.
+    Raises OSError, whose `filename` is the Path of the entry; also if that has changed since the
+    time `as_of_ns`.
     """
     with _opened(os.open(directory, os.O_PATH)) as parent:
         try:
-            yield from _read_all(parent, names, 0, {})
+            yield from _Reader(as_of_ns).all(parent, os.fstat(parent), names, 0)
         except OSError as error:
             _prepend(directory, error)
-            raise
-
-
-def _read_all(
-    parent: int, names: Iterable[str], depth: int, inodes: dict[tuple[int, int], int]
-) -> Iterator[Record]:
-    for name in sorted(names):
-        try:
-            try:
-                descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
-            except FileNotFoundError:  # a container has removed it since it was listed
-                continue
-            with _opened(descriptor):
-                yield from _read_one(descriptor, name, depth, inodes)
-        except OSError as error:
-            _prepend(Path(name), error)
             raise
 
 
@@ -92,28 +78,79 @@ def _prepend(path: Path, error: OSError) -> None:
     error.filename = path / error.filename if isinstance(error.filename, Path) else path
 
 
-def _read_one(
-    descriptor: int, name: str, depth: int, inodes: dict[tuple[int, int], int]
-) -> Iterator[Record]:
-    info, path = os.fstat(descriptor), f"/proc/self/fd/{descriptor}"
-    times_ns = info.st_atime_ns, info.st_mtime_ns
-    entry = Entry(depth, os.fsencode(name), info.st_mode, info.st_uid, info.st_gid, times_ns)
-    entry.device, is_first = info.st_rdev, True
-    if info.st_nlink > 1 and not stat.S_ISDIR(info.st_mode):
-        is_first = (key := (info.st_dev, info.st_ino)) not in inodes
-        entry.inode = inodes.setdefault(key, len(inodes) + 1)
-    if stat.S_ISLNK(info.st_mode):
-        entry.target = os.readlink(b"", dir_fd=descriptor)
-    else:
-        entry.xattrs = _xattrs(path)
-    if stat.S_ISREG(info.st_mode):
-        entry.size = info.st_size
-    yield entry
-    if stat.S_ISDIR(info.st_mode):
-        _check_depth(depth)
-        yield from _read_all(descriptor, os.listdir(path), depth + 1, inodes)
-    elif is_first and entry.size:
-        yield from _data(path, entry.size)
+class _Reader:
+    def __init__(self, as_of_ns: int | None) -> None:
+        self._as_of_ns = as_of_ns
+        self._inodes: dict[tuple[int, int], int] = {}
+
+    def all(
+        self, parent: int, info: os.stat_result, names: Iterable[str], depth: int
+    ) -> Iterator[Record]:
+        for name in sorted(names):
+            try:
+                try:
+                    with _readable(parent, info):
+                        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
+                except FileNotFoundError:  # a container has removed it since it was listed
+                    continue
+                with _opened(descriptor):
+                    yield from self._one(descriptor, name, depth)
+                    self._require_unchanged(os.fstat(descriptor))
+            except OSError as error:
+                _prepend(Path(name), error)
+                raise
+
+    def _one(self, descriptor: int, name: str, depth: int) -> Iterator[Record]:
+        info, path = os.fstat(descriptor), f"/proc/self/fd/{descriptor}"
+        times_ns = info.st_atime_ns, info.st_mtime_ns
+        entry = Entry(depth, os.fsencode(name), info.st_mode, info.st_uid, info.st_gid, times_ns)
+        entry.device, is_first = info.st_rdev, True
+        if info.st_nlink > 1 and not stat.S_ISDIR(info.st_mode):
+            is_first = (key := (info.st_dev, info.st_ino)) not in self._inodes
+            entry.inode = self._inodes.setdefault(key, len(self._inodes) + 1)
+        if stat.S_ISLNK(info.st_mode):
+            entry.target = os.readlink(b"", dir_fd=descriptor)
+        else:
+            with _readable(descriptor, info):
+                entry.xattrs = _xattrs(path)
+        if stat.S_ISREG(info.st_mode):
+            entry.size = info.st_size
+        yield entry
+        if stat.S_ISDIR(info.st_mode):
+            _check_depth(depth)
+            with _readable(descriptor, info):
+                names = os.listdir(path)
+            yield from self.all(descriptor, info, names, depth + 1)
+        elif is_first and entry.size:
+            with _readable(descriptor, info):
+                file = os.open(path, os.O_RDONLY)
+            yield from _data(file, entry.size)
+
+    def _require_unchanged(self, info: os.stat_result) -> None:
+        """`_readable` changes the ctime too. A future time means that the clock was set back."""
+        changed_ns = info.st_mtime_ns if _missing_bits(info) else info.st_ctime_ns
+        if self._as_of_ns is not None and self._as_of_ns < changed_ns <= time.time_ns():
+            raise OSError(errno.EBUSY, "a process that was not paused has changed it")
+
+
+def _missing_bits(info: os.stat_result) -> int:
+    """Return the mode bits that the owner of an entry needs to read it, and that it lacks."""
+    needed = {stat.S_IFREG: stat.S_IRUSR, stat.S_IFDIR: stat.S_IRUSR | stat.S_IXUSR}
+    return needed.get(stat.S_IFMT(info.st_mode), 0) & ~info.st_mode
+
+
+@contextmanager
+def _readable(descriptor: int, info: os.stat_result) -> Iterator[None]:
+    """Unless privileged, add the missing bits for a brief block: this process may be killed."""
+    path, missing = f"/proc/self/fd/{descriptor}", _missing_bits(info)
+    if not missing or os.access(path, missing // stat.S_IXUSR):
+        yield
+        return
+    os.chmod(path, stat.S_IMODE(info.st_mode) | missing)
+    try:
+        yield
+    finally:
+        os.chmod(path, stat.S_IMODE(info.st_mode))
 
 
 def _xattrs(path: str) -> list[tuple[bytes, bytes]]:
@@ -126,9 +163,9 @@ def _xattrs(path: str) -> list[tuple[bytes, bytes]]:
     return [(os.fsencode(name), os.getxattr(path, name)) for name in names]
 
 
-def _data(path: str, size: int) -> Iterator[Data]:
-    """Yield the first `size` bytes of a file, without its holes."""
-    with _opened(os.open(path, os.O_RDONLY)) as file:
+def _data(file: int, size: int) -> Iterator[Data]:
+    """Yield the first `size` bytes of a file, without its holes, and close it."""
+    with _opened(file):
         offset = 0
         while offset < size:
             try:
@@ -158,6 +195,8 @@ def write(directory: Path, records: Iterable[Record], refused: Refused | None = 
             else:
                 writer.add(record)
         writer.finish(0)
+        for path, mode in writer.last_modes:
+            os.chmod(path, mode, dir_fd=root)
 
 
 class _Writer:
@@ -167,6 +206,8 @@ class _Writer:
         self._open: list[tuple[int, Entry]] = []
         """The directories above the latest entry, and that entry if it is a file or a directory."""
         self._linked: dict[int, bytes] = {}
+        self.last_modes: list[tuple[bytes, int]] = []
+        """The directories that their owner cannot search, which later hard links may need to."""
 
     def create(self, entry: Entry) -> None:
         name, kind = entry.name, stat.S_IFMT(entry.mode)
@@ -216,6 +257,9 @@ class _Writer:
         """Complete the open entries at this depth and below."""
         while len(self._open) > depth:
             descriptor, entry = self._open.pop()
+            if stat.S_ISDIR(entry.mode) and not entry.mode & stat.S_IXUSR:
+                self.last_modes.append((self._path(entry), stat.S_IMODE(entry.mode)))
+                entry = msgspec.structs.replace(entry, mode=entry.mode | stat.S_IXUSR)
             with _opened(descriptor):
                 self._set_metadata(descriptor, entry)
 
@@ -224,7 +268,8 @@ class _Writer:
         follows = isinstance(file, int)  # a descriptor allows nothing else
         os.chown(file, entry.uid, entry.gid, follow_symlinks=follows)
         if not stat.S_ISLNK(entry.mode):
-            for name, value in entry.xattrs:
+            # An ACL comes last: it sets the mode, which may forbid setting the others.
+            for name, value in sorted(entry.xattrs, key=lambda x: x[0].startswith(b"system.")):
                 try:
                     os.setxattr(file, name, value)
                 except OSError as error:

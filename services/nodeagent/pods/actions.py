@@ -161,7 +161,8 @@ class PodActions:
         container = _container(pod, step.name)
         references = await self.references.read(pod, fresh=step.attempt == 0)
         try:
-            config = await self._config_of(pod, container, step.attempt, references, ip)
+            async with self.prober.freezer.changing(pod.metadata.uid):  # as by `fsGroup`
+                config = await self._config_of(pod, container, step.attempt, references, ip)
         except env.NotMounted as error:
             raise StartError("ContainerCreating", str(error), event="FailedMount") from error
         except env.ConfigError as error:

@@ -9,7 +9,7 @@ The same contract tests run against every implementation:
 """
 
 import socket
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import field
 from pathlib import Path
 from typing import Protocol
@@ -304,6 +304,10 @@ class ContainerRuntime(Protocol):
     ) -> ExecSession:
         """Start a command inside a running container. Raises StartError."""
         ...
+
+    def exec_pids(self, uids: Collection[str]) -> Collection[int]:
+        """Return the ancestors of these pods' commands, if no namespace identifies those."""
+        return ()
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ExecSession:
         """Attach to a running container's streams. Raises StartError."""

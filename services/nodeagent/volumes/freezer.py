@@ -1,13 +1,14 @@
 """Freezes a node's PVs while `pybernetes save` reads them, as if the power were cut.
 
-A freeze has three steps. It holds back whatever would start a process in a pod with a PVC, or
-remove a PV; it waits for such work in progress; and it stops the processes of those pods. They are
-recorded in a file first, so that the next agent continues them if this one is killed.
+A freeze holds back whatever would start a process in a pod with a PVC, or remove a PV; it waits
+for such work in progress; it stops the processes of those pods; and at its end it confirms that
+none has run. They are recorded in a file first, so that the next agent continues them if this one
+is killed.
 """
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, TypeVar
@@ -69,15 +70,16 @@ class Freezer:
         async with self._lock:
             self._freezes += 1
             await self._wait_idle()
-            observed = [await self._runtime.inspect(uid) for uid in self._affected()]
+            uids = self._affected()
+            observed = [await self._runtime.inspect(uid) for uid in uids]
             is_real = self._runtime.name != "fake"
             pids = [run.pid for each in observed for run in each.running() if is_real]
             if not all(pids):
                 raise Internal("cannot pause containers: the runtime does not report their PIDs")
             try:
-                if pids:
-                    await in_thread(processes.stop, pids, self._save)
+                threads = await in_thread(self._stop, pids, uids) if pids else {}
                 yield len(pids)
+                await in_thread(processes.confirm, threads)
             except OSError as error:
                 raise Internal(f"cannot pause containers: {error}") from error
             finally:
@@ -88,6 +90,9 @@ class Freezer:
         with suppress(FileNotFoundError, msgspec.DecodeError):  # damaged by a power loss
             processes.resume(msgspec.json.decode(self._record.read_bytes(), type=processes.Stopped))
             self._record.unlink()
+
+    def _stop(self, pids: Collection[int], uids: Collection[str]) -> processes.Threads:
+        return processes.stop(pids, self._save, self._runtime.exec_pids(uids))
 
     def _save(self, stopped: processes.Stopped) -> None:
         replace_file(self._record, msgspec.json.encode(stopped), fsync=False)

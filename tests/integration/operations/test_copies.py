@@ -240,9 +240,14 @@ def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
 
     (save := paused_save()).terminate()
     save.send_signal(signal.SIGCONT)
-    assert save.communicate()[1] == "pybernetes: interrupted\n"
+    assert save.communicate()[1].endswith("pybernetes: interrupted\n")
     assert_unharmed()
     assert os.listdir(directory) == ["saved.tar"]
+
+    save = paused_save()
+    os.kill(pid, signal.SIGCONT)
+    save.send_signal(signal.SIGCONT)
+    assert f"another program has resumed process {pid}" in save.communicate()[1]
 
     save = paused_save()
     cluster.local.kill("node-1")

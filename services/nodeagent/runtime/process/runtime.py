@@ -9,7 +9,7 @@ On a rootless node, pods share the host's network unless the cluster has its own
 import asyncio
 import os
 import socket
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import asdict
 from functools import partial
@@ -54,7 +54,7 @@ from .images import LocalImages
 from .logs import read_log
 from .modes import refuse
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
-from .shims import ENTER, ShimServer, kill_run, kill_unfinished
+from .shims import ENTER, ShimServer, kill_run, kill_unfinished, shims
 from .spec import spec_of
 from .stopping import ignores_stop_signal, number_of, stop
 
@@ -419,6 +419,9 @@ class ProcessRuntime(ContainerRuntime):
             terminals = Path(root, "dev/ptmx")
         start = partial(self._shims.request, ENTER, running.path, argv=list(command), tty=tty)
         return await start_exec(start, terminals=terminals, stdin=stdin)
+
+    def exec_pids(self, uids: Collection[str]) -> Collection[int]:
+        return [pid for pid, run in shims(self._root, ENTER) if not {*uids}.isdisjoint(run.parts)]
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ProcessAttach:
         return await attach(self._running(uid, name).path, stdin=stdin)

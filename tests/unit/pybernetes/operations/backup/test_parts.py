@@ -79,6 +79,45 @@ def test_volumes_survive(tmp_path: Path) -> None:
     assert len(before) > 300
 
 
+@pytest.mark.parametrize("changed", ["a", "z", "."])
+def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) -> None:
+    (volume := tmp_path / VOLUMES / "pv").mkdir(parents=True)
+    (volume / "a").write_bytes(os.urandom((parts.THREADS + 3) * parts.FRAME_BYTES))
+    (volume / "z").touch()
+    next(frames := parts.packed("volumes", tmp_path))  # the full pipe holds it within `a`
+    if changed == ".":
+        (volume / "z").unlink()
+    else:
+        (volume / changed).chmod(0o600)
+    with pytest.raises(ClusterError, match=f"'{volume / changed}': a process that was not paused"):
+        list(frames)
+
+
+COPY_AS_OWNER = """
+import os, pathlib
+from pybernetes.services.nodeagent.host import trees
+from pybernetes.services.nodeagent.runtime.process.shim import confine
+confine.drop_now(())
+trees.write(pathlib.Path("b"), trees.read(pathlib.Path("a"), os.listdir("a")))
+"""
+
+
+@pytest.mark.needs("root")
+def test_the_owner_copies_what_nobody_may_read(tmp_path: Path) -> None:
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    for seed in range(5):
+        (volume := tmp_path / "a" / str(seed)).mkdir()
+        fill(bytes(volume), rng := random.Random(seed), [])
+        for path in map(volume.joinpath, described(volume, holes=False)):
+            os.lchown(path, 0, 0)
+            if not path.is_symlink():
+                path.chmod(rng.choice((0, 0o100, 0o200, 0o444, 0o4055)))
+    before = described(tmp_path / "a", holes=True)
+    subprocess.run((sys.executable, "-c", COPY_AS_OWNER), cwd=tmp_path, check=True)
+    assert [described(tmp_path / each, holes=True) for each in "ab"] == [before, before]
+
+
 def test_an_entry_that_cannot_be_saved_is_named(tmp_path: Path) -> None:
     deepest = tmp_path.joinpath(VOLUMES, "pv", *"d" * (trees.DEPTH_MAX + 1))
     deepest.mkdir(parents=True)

@@ -1,22 +1,16 @@
 """What a freeze holds back, and what it waits for."""
 
 import asyncio
-import os
-import signal
-import subprocess
 
 import pytest
 
 from pybernetes.api.core_v1 import PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.component.clock import SystemClock
-from pybernetes.linux.pids import thread_states
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.services.nodeagent.host import processes
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from pybernetes.services.nodeagent.volumes import freezer as freezing
-from tests.support.waiting import until
 
 CLAIM = Volume(name="data", persistent_volume_claim=PersistentVolumeClaimVolumeSource())
 PODS = [
@@ -65,23 +59,3 @@ async def test_a_freeze_names_the_pod_that_keeps_starting(freezer, monkeypatch):
     async with freezer.changing("db"):
         with pytest.raises(Unavailable, match="the pod shop/db is still starting"):
             await freezer.frozen().__aenter__()
-
-
-def test_descendants_are_stopped_and_those_stopped_before_stay_so():
-    script = "sleep 900 & echo $!; sleep 900 & echo $!; wait"
-    with subprocess.Popen(
-        ["sh", "-c", script], stdout=subprocess.PIPE, start_new_session=True
-    ) as sh:
-        try:
-            running, stopped = (int(sh.stdout.readline()) for _ in range(2))
-            os.kill(stopped, signal.SIGSTOP)
-            until(lambda: thread_states(stopped), {"T"})
-            records = []
-            processes.stop([sh.pid], records.append)
-            assert [*records[-1]] == [sh.pid, running]
-            until(lambda: thread_states(running), {"T"})
-            processes.resume(records[-1])
-            states = [{"S"}, {"S"}, {"T"}]
-            until(lambda: [*map(thread_states, (sh.pid, running, stopped))], states)
-        finally:
-            os.killpg(sh.pid, signal.SIGKILL)

@@ -30,7 +30,8 @@ from .root import Root
 from .sockets import Sockets
 from .thread import Action, Rewrite, Thread, lay_out, ptrace
 
-CONT, SYSCALL, GETEVENTMSG, SEIZE, LISTEN = 7, 24, 0x4201, 0x4206, 0x4208
+CONT, SYSCALL, GETEVENTMSG, GETSIGINFO, SEIZE, LISTEN = 7, 24, 0x4201, 0x4202, 0x4206, 0x4208
+SI_TKILL = -6
 OPTIONS = 0x10009F
 """PTRACE_O_TRACESYSGOOD, TRACEFORK, TRACEVFORK, TRACECLONE, TRACEEXEC, TRACESECCOMP, EXITKILL."""
 FORK, VFORK, CLONE, EXEC, SECCOMP, STOP = 1, 2, 3, 4, 7, 128
@@ -195,8 +196,19 @@ class Tracer:
             former = self._threads.get(_message(thread), thread)
             self._forget(former.tid)
             thread = Thread(thread.tid, former)
-        is_signal = not event and number != SYSCALL_STOP
+        is_signal = not event and number != SYSCALL_STOP and not self._is_freeze(thread, number)
         ptrace(SYSCALL if thread.rewrite else CONT, thread.tid, 0, number * is_signal)
+
+    def _is_freeze(self, thread: Thread, number: int) -> bool:
+        """Return whether a signal is from `save`, and so only lasted while this tracer was stopped.
+
+        gVisor would deliver it although SIGCONT has followed.
+        """
+        if number != signal.SIGSTOP:
+            return False
+        ptrace(GETSIGINFO, thread.tid, 0, info := (ctypes.c_int * 32)())
+        code, sender = info[2], info[4]
+        return bool(code == SI_TKILL and sender not in self._threads)
 
     def _on_child(self, parent: Thread, tid: int, *, is_vfork: bool) -> None:
         child, flags = Thread(tid, parent), CLONE_VM * is_vfork
