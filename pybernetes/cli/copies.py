@@ -14,11 +14,13 @@ from typing import Any
 
 from pybernetes.cluster import forks, programs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.operations import activity
 from pybernetes.operations.backup import locations
 from pybernetes.operations.up import bring_up
 
 SETTLE_S = 5.0
 """How long a copy may take to route to its Ready pods. Its other work may never end."""
+NAMED_MAX = 10
 DESCRIPTORS_MAX = 253
 """The most that Linux passes in one message."""
 
@@ -29,7 +31,9 @@ def start_copy(
     """Return the copy once the pods that were Ready are so again. Raises ClusterError, OSError."""
     if not arguments.archive:
         raise ClusterError("--from: Required value")
+    activity.doing("verifying and unpacking the archive")
     pods, reserved = _create(directory, name, overrides, locations.parse(arguments.archive))
+    activity.doing("starting the cluster")
     until_s = time.monotonic() + arguments.timeout
     spec = bring_up(
         directory, name, overrides, arguments.timeout, arguments.owner, reserved=reserved
@@ -86,10 +90,15 @@ def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s
         if waiting:
             asyncio.run(_wait(spec, waiting, until_s - time.monotonic()))
     except TimeoutError:
-        names = ", ".join(sorted(map("/".join, waiting))[:10])
+        names = _names(waiting)
         raise ClusterError(
             f"the copy runs, but these pods are not Ready again: {names}; see `pybernetes why`"
         ) from None
+
+
+def _names(pods: Collection[tuple[str, str]]) -> str:
+    more = f" and {len(pods) - NAMED_MAX} more" if len(pods) > NAMED_MAX else ""
+    return ", ".join(sorted(map("/".join, pods))[:NAMED_MAX]) + more
 
 
 async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: float) -> None:
@@ -110,8 +119,12 @@ async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: flo
                 waiting &= {key_of(each) for each in listed.items if is_starting(each)}
                 watch = client.watch(Pod, resource_version=listed.resource_version, bookmarks=False)
                 async with aclosing(watch) as events:
-                    while waiting and (event := await anext(events, None)):
+                    while waiting:
+                        activity.doing(f"waiting for the pods {_names(waiting)}")
+                        if not (event := await anext(events, None)):
+                            break
                         if event.type == "DELETED" or not is_starting(event.object):
                             waiting.discard(key_of(event.object))
+        activity.doing("waiting for the Services")
         with suppress(NotSettledError):
             await (await components_of(spec, stack)).settle(SETTLE_S, ignore_blocked=True)

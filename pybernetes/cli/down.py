@@ -5,6 +5,7 @@ import argparse
 from pybernetes.cluster import run_dir, subordinate_data
 from pybernetes.cluster.moves import DisplacedError
 from pybernetes.cluster.spec import ClusterError, load
+from pybernetes.operations import activity
 from pybernetes.operations.machines import local
 from pybernetes.operations.up import purge, stop
 
@@ -36,6 +37,7 @@ def _down(arguments: argparse.Namespace) -> int:
     if arguments.purge:
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():
             print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
+        activity.doing("deleting the data directory")
         lost = subordinate_data.restriction(spec)
         try:
             purge(spec.data_dir)

@@ -18,7 +18,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component.rpc.transports import VARIABLE, Pair
 from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import durations, releases
-from pybernetes.operations import status
+from pybernetes.operations import activity, status
 from pybernetes.operations.kind import kubeconfigs, sudo
 from pybernetes.operations.up import purge, stop
 
@@ -57,7 +57,8 @@ def main(argv: Sequence[str]) -> int:
             return sudo.run(argv)
         if arguments.verbosity:
             _log(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
-        arguments.command(arguments)
+        with activity.reporting("" if arguments.quiet else "working"):
+            arguments.command(arguments)
     except ClusterError as error:
         print(hints.for_cluster(f"ERROR: {error}", arguments.data_dir), file=sys.stderr)
         return 1

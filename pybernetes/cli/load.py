@@ -2,6 +2,8 @@
 
 import argparse
 
+from pybernetes.operations import activity
+
 from .arguments import Commands, existing
 
 
@@ -22,6 +24,7 @@ def _load(arguments: argparse.Namespace) -> int:
 
     spec = existing(arguments)
     for source in arguments.sources:
+        activity.doing(f"loading {source}")
         for name in load_image(spec, source, arguments.tag):
             print(f"Loaded {name}")
     return 0

@@ -2,6 +2,7 @@
 
 import argparse
 import importlib
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -13,6 +14,7 @@ import pybernetes
 from pybernetes.cluster import data_dirs, forks, hints, platforms
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.descriptors import USUAL_LIMIT, raise_descriptor_limit
+from pybernetes.operations import activity
 
 from .arguments import Commands, NotRunningError, data_dir, follow_kubeconfig, own_clusters
 from .parser import Parser
@@ -43,6 +45,17 @@ LINUX_ONLY = (
     *("backup", "restore", "recover", "install", "uninstall"),
 )
 """Elsewhere, these commands work only on a cluster in Docker."""
+ACTIVITIES = {
+    **dict.fromkeys(("up", "install", "uninstall"), "starting the cluster"),
+    **dict.fromkeys(("save", "backup"), "saving the objects"),
+    **dict.fromkeys(("restore", "recover"), "restoring the store"),
+    **dict.fromkeys(("join", "leave", "remove"), "changing the cluster's machines"),
+    "down": "stopping the pods and services",
+    "load": "loading images",
+    "images": "going through the image store",
+    "rotate": "rotating the keys",
+}
+"""What the commands that may take long report at first."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -68,7 +81,9 @@ def main(argv: Sequence[str] | None = None) -> int:
             build_parser(_commands_for(words)).parse_args(words, arguments)
         if "operator" in arguments:  # `explore` takes the words after -- as they are
             arguments.words = words
-        code = _run(words, arguments)
+        may_prompt = not getattr(arguments, "yes", True)
+        with activity.reporting("" if may_prompt else ACTIVITIES.get(words[0], "")):
+            code = _run(words, arguments)
         sys.stdout.flush()
         return code
     except (ClusterError, UnicodeError) as error:
@@ -130,6 +145,8 @@ def _open_standard_streams() -> None:
     for name in ("stdin", "stdout", "stderr"):
         if getattr(sys, name) is None:
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), "w", closefd=False))
+    if isinstance(sys.stdout, io.TextIOWrapper):  # a pipe or a file gets each line at once too
+        sys.stdout.reconfigure(line_buffering=True)
 
 
 class _Version(argparse.Action):

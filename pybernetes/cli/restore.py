@@ -7,7 +7,7 @@ from typing import NoReturn
 
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations import external_etcd
+from pybernetes.operations import activity, external_etcd
 
 from .arguments import Commands, CommaSeparated, add_timeout, data_dir
 from .backup import NO_VOLUMES
@@ -63,6 +63,6 @@ def _restore(arguments: argparse.Namespace) -> int:
 
 def exec_up(spec: ClusterSpec, timeout_s: float) -> NoReturn:
     """Exec `pybernetes up`. A fork would give every service the backup's memory and keys."""
-    sys.stdout.flush()
+    activity.stop()
     up = ("up", f"--data-dir={spec.data_dir}", f"--timeout={timeout_s}")
     os.execv(sys.executable, (sys.executable, "-P", "-m", "pybernetes", *up))

@@ -26,6 +26,7 @@ from pybernetes.services.store.backup.offline import Replayed, replay
 from pybernetes.services.store.core.state import State
 from pybernetes.services.store.storage.directory import WrongDirectory
 
+from .. import activity
 from . import archive, control_plane, engine_images, etcd, outside, parts, stores
 from .archive import Manifest
 from .destinations import SUFFIX, Destination
@@ -84,12 +85,13 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
     state = read_offline(spec).state if is_down and spec.stores else None
 
     async def copy(content: _Content) -> tuple[int, float]:
+        activity.doing("pausing the pods that have a PVC")
         async with nullcontext(0) if is_down else frozen(spec) as paused:
             started_s = time.monotonic()  # it may have waited for another save
             await _copy_keys(spec, content, state)
             with closing(parts.packed("volumes", spec.data_dir)) as frames:
                 while frame := await in_thread(next, frames, None):  # the nodes' calls stay alive
-                    content.writer.add_frame(*frame)
+                    content.add_frame("volumes", *frame)
         return paused, time.monotonic() - started_s
 
     with (
@@ -101,9 +103,9 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
             raise ClusterError("the cluster was started while it was being saved; try again")
         unsaved = outside.volumes(content.kept, spec)
         if runtime == "process":
-            content.add_frames(parts.packed("images", spec.data_dir))
+            content.add_images(parts.packed("images", spec.data_dir))
         elif runtime in ("docker", "cri"):
-            content.add_frames(engine_images.packed(spec, runtime, content.images))
+            content.add_images(engine_images.packed(spec, runtime, content.images))
         saved = content.finish(target.url(name))
     return replace(saved, paused=paused, paused_s=paused_s, unsaved=unsaved)
 
@@ -191,17 +193,24 @@ class _Content:
             self.kept += (each for each in keys if each.key.startswith(outside.PREFIXES))
             self.images.update(*(engine_images.named_in(each.value) for each in keys))
 
-    def add_frames(self, frames: parts.Frames) -> None:
-        """Add the frames of parts."""
+    def add_frame(self, subject: str, part: str, frame: bytes) -> None:
+        """Add the next frame of a part, and report it."""
+        self.writer.add_frame(part, frame)
+        activity.doing(f"saving the {subject}: {self._file.tell() / 1e6:.0f} MB written")
+
+    def add_images(self, frames: parts.Frames) -> None:
+        """Add the frames of images."""
+        activity.doing("saving the images")
         with closing(frames):
             for part, frame in frames:
-                self.writer.add_frame(part, frame)
+                self.add_frame("images", part, frame)
 
     def finish(self, url: str) -> Saved:
         """Complete and verify the archive."""
         if not self._keys:
             raise ClusterError("the store is empty: there is nothing to back up")
         self.writer.finish()
+        activity.doing("verifying the archive")
         archive.verify(self._file, url)
         return Saved(self._manifest, self._keys, self._file.seek(0, os.SEEK_END))
 
@@ -210,6 +219,7 @@ class _Content:
 
 
 async def _copy_keys(spec: ClusterSpec, content: _Content, state: State | None) -> None:
+    activity.doing("saving the objects")
     if state is not None:
         return _copy_state(state, content)
     async with etcd.connect(stores.servers(spec)) as store:

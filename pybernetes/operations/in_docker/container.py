@@ -24,6 +24,7 @@ from pybernetes.linux.files import replace_file
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.primitives.dataclass import dataclass
 
+from ..activity import REPORT
 from ..up import STOP_TIMEOUT_S
 from . import engine, image, tunnel
 from .engine import docker
@@ -154,7 +155,7 @@ class Container:
             yield from map(self._on_host, process.stdout or ())
             code = process.wait()
             errors.seek(0)
-            print(self._on_host(errors.read()), end="", file=sys.stderr)
+            print(self._on_host(REPORT.sub("", errors.read())), end="", file=sys.stderr)
         if code != 0:
             raise Failed(code)
 

@@ -9,6 +9,7 @@ import subprocess
 import time
 from contextlib import ExitStack
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -224,7 +225,8 @@ def test_an_interrupted_save_keeps_the_file_and_the_pods(stack, tmp_path):
         save = subprocess.Popen(cluster.command("save", file), stderr=subprocess.PIPE, text=True)
         stack.enter_context(save)
         stack.callback(save.kill)
-        while thread_states(pid) != {"T"}:
+        tasks = Path(f"/proc/{save.pid}/task")  # a child reads the volumes
+        while thread_states(pid) != {"T"} or not any(map(Path.read_text, tasks.glob("*/children"))):
             assert save.poll() is None
             time.sleep(POLL_MIN_S)
         save.send_signal(signal.SIGSTOP)

@@ -1,0 +1,52 @@
+"""Reports on standard error what a long command is doing, also if that is a pipe or a file.
+
+It uses a signal, because a process with a second thread can neither fork nor enter a namespace.
+"""
+
+import os
+import re
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+INTERVAL_S: Final = 5.0
+"""A command that takes less reports nothing."""
+REPORT: Final = re.compile(r"^ +\d+ s  still .*\n", re.MULTILINE)
+
+_current = [""]
+
+
+def doing(text: str) -> None:
+    """Set the text of the following reports, if there are any."""
+    _current[0] = text
+
+
+@contextmanager
+def reporting(text: str) -> Iterator[None]:
+    """Report during a block, unless `text` is empty. Only for the main thread of a command."""
+    if not text:
+        yield
+        return
+    started_s = time.monotonic()
+
+    def report(*_: object) -> None:
+        with suppress(OSError):  # not `print`, which the signal may have interrupted
+            os.write(
+                2, os.fsencode(f"  {time.monotonic() - started_s:5.0f} s  still {_current[0]}\n")
+            )
+
+    doing(text)
+    handler = signal.signal(signal.SIGALRM, report)
+    timer = signal.setitimer(signal.ITIMER_REAL, INTERVAL_S, INTERVAL_S)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, *timer)
+        signal.signal(signal.SIGALRM, handler)
+
+
+def stop() -> None:
+    """End the reports before an exec, whose program the signal would kill."""
+    signal.setitimer(signal.ITIMER_REAL, 0)
