@@ -5,7 +5,7 @@ Use it for objects whose kind is known only at run time, or to see every field.
 
 import copy
 import random
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 from enum import Enum
 from typing import Self
@@ -14,6 +14,7 @@ import grpc
 import orjson
 
 from pybernetes.component.rpc.progress import Progress
+from pybernetes.machinery.api_versions import rank
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as pb
@@ -58,6 +59,14 @@ class ApiResource:
     resource: Resource
     verbs: tuple[str, ...]
     short_names: tuple[str, ...]
+
+
+def preferred(entries: Iterable[ApiResource]) -> list[ApiResource]:
+    """Return each resource once, in its preferred version."""
+    versions: dict[tuple[str, str], list[ApiResource]] = {}
+    for each in entries:
+        versions.setdefault((each.resource.group, each.resource.plural), []).append(each)
+    return [min(each, key=lambda it: rank(it.resource.version)) for each in versions.values()]
 
 
 class RawObjects:
@@ -254,26 +263,33 @@ class RawObjects:
     async def discover(
         self, *, non_empty_in: str = ""
     ) -> Sequence[tuple[Resource, tuple[str, ...]]]:
-        """Return every resource that the server offers, each with its verbs.
+        """Return every version of every resource that the server offers, with its verbs.
 
         With `non_empty_in`, the server may omit resources that store no object in that namespace,
         but keeps APIServices if an aggregated API server is registered. This requires permission
         to list all resources there.
         """
-        return [
-            (Resource(r.group, r.version, r.kind, r.resource, r.namespaced), tuple(r.verbs))
-            for r in await self._calls.discover(non_empty_in)
-        ]
+        return [(each.resource, each.verbs) for each in await self._discover(non_empty_in)]
 
     async def api_resources(self) -> Sequence[ApiResource]:
-        """Return every resource that the server offers, with its verbs and short names."""
+        """Like `discover`, with short names."""
+        return await self._discover("")
+
+    async def preferred_resources(self, *, non_empty_in: str = "") -> Sequence[ApiResource]:
+        """Like `discover`, but return each resource once, in the version that kubectl uses.
+
+        Use this to choose a version: a write through an older one drops the fields that it lacks.
+        """
+        return preferred(await self._discover(non_empty_in))
+
+    async def _discover(self, non_empty_in: str) -> Sequence[ApiResource]:
         return [
             ApiResource(
                 Resource(r.group, r.version, r.kind, r.resource, r.namespaced),
                 tuple(r.verbs),
                 tuple(r.short_names),
             )
-            for r in await self._calls.discover()
+            for r in await self._calls.discover(non_empty_in)
         ]
 
     async def _create(

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from pybernetes.machinery.resource import Resource
 
-from .raw import RawObjects
+from .raw import RawObjects, preferred
 
 
 class UnknownResource(LookupError):
@@ -21,6 +21,7 @@ class Resources:
     async def resolve(self, name: str, api_version: str = "") -> Resource:
         """Return the resource for a name, in any case, with or without `.GROUP`.
 
+        Without `api_version`, it is in its preferred version.
         Resources added since the last lookup are found too. Raises UnknownResource, ApiError.
         """
         key = (api_version.lower(), name.lower())
@@ -38,6 +39,7 @@ class Resources:
         readable_resources = [
             each for each in await self._client.api_resources() if "get" in each.verbs
         ]
+        readable_resources[:0] = preferred(readable_resources)  # for names without a version
         names: list[tuple[Resource, tuple[str, ...]]]
         names = [
             (entry.resource, (entry.resource.kind, entry.resource.plural))

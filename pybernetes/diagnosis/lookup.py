@@ -49,7 +49,7 @@ async def find(
     It needs `get` on a kind, but not `list`. The gaps are the kinds that were not searched.
     """
     resources: dict[Ref, Resource] = {}
-    for each in await client.api_resources():
+    for each in await client.preferred_resources():
         if {"get", "watch"} <= {*each.verbs}:  # the others are views, such as PodMetrics
             resources.setdefault(Ref.to(each.resource, namespace, name), each.resource)
     objects, gaps, forbidden = {}, [], []
@@ -92,7 +92,7 @@ async def namespaces_with(
             found.update(each.metadata.namespace for each in page.items)
 
     if resources is None:
-        resources = (x.resource for x in await client.api_resources() if "watch" in x.verbs)
+        resources = (x.resource for x in await client.preferred_resources() if "watch" in x.verbs)
     await run_concurrently(search(each) for each in resources if each.namespaced)
     return sorted(found)
 

@@ -162,11 +162,8 @@ class Reader:
             self.snapshot.mark_read(kind)
 
     async def _gateway_kinds(self) -> list[type[Any]]:
-        resources = (each.resource for each in await self._client.api_resources())
-        by_kind: dict[str, type[Any]] = {}
-        for each in filter(gateway_objects.is_examined, resources):
-            by_kind.setdefault(each.kind, gateway_objects.kind_of(each))
-        return [*by_kind.values()]
+        resources = (each.resource for each in await self._client.preferred_resources())
+        return [*map(gateway_objects.kind_of, filter(gateway_objects.is_examined, resources))]
 
     async def _cluster_dns(self) -> None:
         with suppress(errors.NotFound, errors.Forbidden):  # its address then counts as allowed

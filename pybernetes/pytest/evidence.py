@@ -59,8 +59,9 @@ async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
     """Return the content of each artifact, by file name."""
     client = (await namespace.cluster.access()).client
     objects: list[Json] = []
-    for resource, verbs in await client.discover():
-        if resource.namespaced and "list" in verbs and resource.plural not in OMITTED:
+    for entry in await client.preferred_resources():
+        resource = entry.resource
+        if resource.namespaced and "list" in entry.verbs and resource.plural not in OMITTED:
             for each in await client.list_raw(resource, namespace.name):
                 each["metadata"].pop("managedFields", None)
                 objects.append({"apiVersion": resource.api_version, "kind": resource.kind} | each)

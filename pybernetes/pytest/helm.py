@@ -21,8 +21,9 @@ def namespace_in(arguments: Sequence[str]) -> str:
 async def inventory(client: ObjectsClient) -> dict[str, tuple[Resource, Json]]:
     """Return the resource and the metadata of every object, by UID."""
     found = {}
-    for resource, verbs in await client.discover():
-        if {"list", "delete"} <= set(verbs) and resource.plural != "events":
+    for entry in await client.preferred_resources():
+        resource = entry.resource
+        if {"list", "delete"} <= set(entry.verbs) and resource.plural != "events":
             with suppress(ApiError):  # a conversion webhook or an aggregated API may be down
                 for obj in await client.list_raw(resource):
                     found[obj["metadata"]["uid"]] = (resource, obj["metadata"])

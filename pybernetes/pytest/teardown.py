@@ -9,6 +9,7 @@ from typing import Protocol
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery import errors
+from pybernetes.machinery.api_versions import rank
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.operator import Operator, first_of
@@ -154,7 +155,7 @@ class _Teardown:
         used = {(rule["apiGroups"][0], rule["resources"][0]) for rule in rules}
         found = {
             (resource.group, resource.plural): resource
-            for resource, _ in await self._client.discover()
+            for resource in (each.resource for each in await self._client.preferred_resources())
             if (resource.group, resource.plural) in used
             if resource not in (CRDS, NAMESPACES)  # deleted last
         }
@@ -224,8 +225,12 @@ def _revision(obj: Json) -> int:
 
 
 def _stored(crd: Json) -> Resource:
-    """Return a CRD's storage version if it is served, since that needs no conversion webhook."""
+    """Return a CRD's storage version if it is served, or else its preferred version.
+
+    The storage version needs no conversion webhook, and has every stored field.
+    """
     spec = crd["spec"]
-    version = max(spec["versions"], key=lambda each: (each["served"], each["storage"]))["name"]
+    versions = sorted(spec["versions"], key=lambda each: rank(each["name"]))
+    version = max(versions, key=lambda each: (each["served"], each["storage"]))["name"]
     names, is_namespaced = spec["names"], spec["scope"] == "Namespaced"
     return Resource(spec["group"], version, names["kind"], names["plural"], is_namespaced)

@@ -5,7 +5,7 @@ index on one label pair.
 """
 
 import types
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, ClassVar, cast
 
 import msgspec
@@ -55,6 +55,8 @@ class Caches:
         self._partial: set[type[Kind]] = set()
         """Kinds whose informer is restricted by a field selector or a namespace."""
         self._unfiltered: dict[tuple[str, str], Informer[Any]] = {}
+        self.drop_handlers: list[Callable[[tuple[str, str]], None]] = []
+        """Called with the group and plural of each informer that is dropped."""
         self.pods = self.of(Pod)
         self.replicasets = self.of(ReplicaSet)
         self.deployments = self.of(Deployment)
@@ -97,6 +99,8 @@ class Caches:
         del self._by_kind[informer.kind]
         self._informers.drop(informer)
         informer.synced.set()  # its first list may never come; waiters check `is_dropped`
+        for handler in self.drop_handlers:
+            handler((resource.group, resource.plural))
         return informer.list()
 
     def find(self, kind: type[Kind]) -> Informer[Kind] | None:

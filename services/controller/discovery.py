@@ -6,9 +6,9 @@ from typing import Any, Final
 
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.raw import ApiResource, preferred
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
-from pybernetes.primitives.dataclass import dataclass
 
 _CRDS: Final = ("apiextensions.k8s.io", "customresourcedefinitions")
 
@@ -16,16 +16,8 @@ GroupResource = tuple[str, str]
 """Group and plural of a resource."""
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveredResource:
-    """A resource in its first discovered version, and its verbs."""
-
-    resource: Resource
-    verbs: frozenset[str]
-
-
 class DiscoveredResources:
-    """The discovered resources by group and plural, without subresources."""
+    """The discovered resources by group and plural, in their preferred versions."""
 
     def __init__(
         self, client: ObjectsClient, informer_for: Callable[[Resource], Informer[Any]]
@@ -33,7 +25,7 @@ class DiscoveredResources:
         """`informer_for` returns the informer of a resource."""
         self._client = client
         self._informer_for = informer_for
-        self._resources: Mapping[GroupResource, DiscoveredResource] = {}
+        self._resources: Mapping[GroupResource, ApiResource] = {}
         self._versions: Mapping[tuple[str, str], Resource] = {}
         self._is_stale = True
         self._refresh_lock = asyncio.Lock()
@@ -44,7 +36,7 @@ class DiscoveredResources:
         """Call `handler` whenever a CRD changes."""
         self._handlers.append(handler)
 
-    async def all(self) -> Mapping[GroupResource, DiscoveredResource]:
+    async def all(self) -> Mapping[GroupResource, ApiResource]:
         """Return all resources, refreshing discovery if it is stale.
 
         Raises the server's ApiError.
@@ -65,7 +57,7 @@ class DiscoveredResources:
         return (resource.api_version, resource.kind) in self._versions
 
     async def of_kind(self, group: str, kind: str) -> Resource | None:
-        """Return the resource of a kind, in any version. Raises the server's ApiError."""
+        """Return the resource of a kind, in its preferred version. Raises the server's ApiError."""
         for discovered in (await self.all()).values():
             if (discovered.resource.group, discovered.resource.kind) == (group, kind):
                 return discovered.resource
@@ -74,18 +66,17 @@ class DiscoveredResources:
     async def _refresh(self) -> None:
         self._is_stale = False  # reset before the request: a CRD may change while it is in flight
         try:
-            response = await self._client.discover()
+            response = await self._client.api_resources()
         except (errors.ApiError, asyncio.CancelledError):
             self._is_stale = True
             raise
-        resources: dict[GroupResource, DiscoveredResource] = {}
-        for resource, verbs in response:
-            if "/" not in resource.plural:
-                key = (resource.group, resource.plural)
-                resources.setdefault(key, DiscoveredResource(resource, frozenset(verbs)))
-        self._resources = resources
+        self._resources = resources = {
+            (each.resource.group, each.resource.plural): each
+            for each in preferred(response)
+            if "/" not in each.resource.plural
+        }
         self._versions = {
-            (discovered.api_version, discovered.kind): discovered for discovered, _ in response
+            (each.resource.api_version, each.resource.kind): each.resource for each in response
         }
         if _CRDS in resources and not self._is_watching_crds:
             self._is_watching_crds = True

@@ -10,10 +10,11 @@ from typing import Protocol
 
 import orjson
 
+from pybernetes.machinery import api_versions
 from pybernetes.machinery.resource import Json, Resource
 
 from .aggregation.descriptions import GroupVersionDiscovery
-from .aggregation.registration import VERSION_PRIORITY, group_priority, version_key
+from .aggregation.registration import VERSION_PRIORITY, group_priority
 from .custom.kind import CustomResource
 from .writing import convert
 
@@ -182,9 +183,7 @@ class Discovery:
             each: each_.version_priority for each, each_ in self._remote_versions(group).items()
         }
         priorities |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
-        return sorted(
-            priorities, key=lambda each: (priorities[each], version_key(each)), reverse=True
-        )
+        return sorted(priorities, key=lambda each: (-priorities[each], api_versions.rank(each)))
 
     def _remote_versions(self, group: str) -> dict[str, GroupVersionDiscovery]:
         """Return the versions of a group that extension API servers serve."""

@@ -10,8 +10,10 @@ from typing import Any, cast
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Kind, is_metadata_only
+from pybernetes.client.raw import ApiResource
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
+from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.tasks import TaskGroup
 
@@ -20,7 +22,7 @@ from ..core.garbage import garbage
 from ..core.garbage.garbage import Owner
 from ..core.garbage.graph import Graph, Uid
 from ..core.garbage.owners import Owners, can_own
-from ..discovery import DiscoveredResource, GroupResource
+from ..discovery import GroupResource
 from .parts import ControllerContext
 
 WORKERS_MIN = 20
@@ -110,17 +112,9 @@ class GarbageCollector:
         deletable = {
             key: entry.resource
             for key, entry in discovered.items()
-            if key not in _IGNORED and entry.verbs >= _REQUIRED_VERBS
+            if key not in _IGNORED and _REQUIRED_VERBS.issubset(entry.verbs)
         }
-        for key, informer in self._context.caches.unfiltered().items():
-            # the quota controller starts informers too, and their CRD may be gone by now
-            if key not in self._informers and not is_metadata_only(informer.kind):
-                continue
-            is_undeletable = key in self._informers and key not in deletable
-            if is_undeletable or not self._context.discovery.has(informer.kind.resource):
-                self._informers.pop(key, None)
-                for obj in self._context.caches.drop(informer.kind.resource):
-                    self._changed(obj, None)
+        superseded = self._drop_informers(deletable)
         for key, resource in deletable.items():
             if key not in self._informers:
                 self._informers[key] = informer = self._context.caches.of_resource(resource)
@@ -129,9 +123,35 @@ class GarbageCollector:
             with suppress(TimeoutError):  # a resource that was removed again never syncs
                 async with asyncio.timeout(SYNC_S):
                     await informer.synced.wait()
+        for obj in superseded:
+            if self._graph.get(obj.metadata.uid) is obj:
+                self._changed(obj, None)
         self._progress.moved()
 
-    async def _discover(self) -> Mapping[GroupResource, DiscoveredResource]:
+    def _drop_informers(self, deletable: Mapping[GroupResource, Resource]) -> list[Object]:
+        """Stop the informers of resources that are gone, or have another preferred version.
+
+        Returns the objects of the latter, which stay in the graph until they are listed again: an
+        owner that is deleted meanwhile must still find its dependents.
+        """
+        superseded = []
+        for key, informer in self._context.caches.unfiltered().items():
+            resource, is_typed = informer.kind.resource, not is_metadata_only(informer.kind)
+            # the quota controller starts informers too, and their CRD may be gone by now
+            if key not in self._informers and is_typed:
+                continue
+            is_undeletable = key in self._informers and key not in deletable
+            is_superseded = not is_typed and deletable.get(key, resource) != resource
+            if is_undeletable or is_superseded or not self._context.discovery.has(resource):
+                self._informers.pop(key, None)
+                for obj in self._context.caches.drop(resource):
+                    if is_superseded:
+                        superseded.append(obj)
+                    else:
+                        self._changed(obj, None)
+        return superseded
+
+    async def _discover(self) -> Mapping[GroupResource, ApiResource]:
         rng = random.Random()
         attempt = 0
         while True:
@@ -145,6 +165,9 @@ class GarbageCollector:
                 attempt += 1
 
     def _changed(self, old: Object | None, new: Object | None) -> None:
+        if old is None and new is not None and (stale := self._graph.get(new.metadata.uid)):
+            for uid in self._graph.change(stale, None):  # as an earlier informer last saw it
+                self._controller.queue.add(uid)
         for uid in self._graph.change(old, new):
             self._controller.queue.add(uid)
         if old is not None and new is None:

@@ -7,7 +7,7 @@ from tests.support.differential.__main__ import run
 
 pytestmark = pytest.mark.needs("kube-controller-manager", "etcd")
 
-SEEDS = (0, 1, *range(3, 11), 13)
+SEEDS = (0, 1, *range(3, 12), 14)
 """One of each theme. None waits for PodGC's quarantine or a Job's long backoff."""
 
 

@@ -21,7 +21,9 @@ from pybernetes.machinery import releases
 from pybernetes.testing.ports import free_port
 from tests.support import kube_apiserver
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.waiting import until
 
+from . import crds
 from .steps import RESOURCES, SHARED_NODE, Json, path_of, pod_template
 
 CONTROLLERS = ",".join(
@@ -31,16 +33,17 @@ CONTROLLERS = ",".join(
         *("daemonset", "job", "ttl-after-finished", "disruption", "resourcequota"),
         *("endpointslice", "endpoints", "taint-eviction", "pod-garbage-collector"),
         *("persistentvolume-binder", "persistentvolume-protection"),
-        "persistentvolumeclaim-protection",
+        *("persistentvolumeclaim-protection", "horizontal-pod-autoscaler"),
     )
 )
 RESYNC_S = 3
-"""kube-controller-manager leaves some work on PVs and quotas to a periodic resync."""
+"""kube-controller-manager leaves some work on PVs, quotas and HPAs to a periodic resync."""
 NODE_GRACE_S = 4
 """After a stall of the control plane, ours evicts nothing from a lost node for this long."""
 PROBE_INTERVAL_S = 0.3
 PROBE_TIMEOUT_S = 120
 LINE_BYTES_MAX = 1 << 20
+CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 Handler = Callable[[Json, bool], None]
 """Takes a changed object, and whether it was deleted."""
@@ -127,6 +130,11 @@ def _start(server: ApiServerProcess, running: AsyncExitStack) -> None:
     running.callback(server.stop_all)
     server.start_store()
     server.start_apiserver()
+    # before the controllers start: kube-controller-manager looks for new kinds only every 30 s
+    for kind in crds.VERSIONS:
+        status, reply = server.request("POST", CRDS, crds.definition(kind))
+        assert status == 201, reply
+    until(lambda: {server.request("GET", path_of(kind))[0] for kind in crds.VERSIONS}, {200})
 
 
 def _session(server: ApiServerProcess) -> aiohttp.ClientSession:
@@ -145,6 +153,7 @@ def _ours(server: ApiServerProcess, version: str) -> list[str]:
         *(f"--listen=127.0.0.1:{free_port()}", f"--apiserver=127.0.0.1:{server.grpc_port}"),
         *("--leader-elect=false", f"--controllers={CONTROLLERS}", f"--emulated-version={version}"),
         f"--node-monitor-grace-s={NODE_GRACE_S}",
+        f"--horizontal-pod-autoscaler-sync-period-s={RESYNC_S}",
         *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
     ]
 
@@ -156,4 +165,5 @@ def _reference(server: ApiServerProcess, manager: Path) -> list[str]:
         *("--leader-elect=false", "--secure-port=0"),
         *("--kube-api-qps=100000", "--kube-api-burst=100000"),
         *(f"--pvclaimbinder-sync-period={RESYNC_S}s", f"--resource-quota-sync-period={RESYNC_S}s"),
+        f"--horizontal-pod-autoscaler-sync-period={RESYNC_S}s",
     ]

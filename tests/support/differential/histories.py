@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from .steps import COST, ELSEWHERE, FINALIZER, HOME, RESOURCES, Json, Step, pod_template
+from .versions import versions
 
 OPERATIONS = 9
 HURRIED = 0.2
@@ -471,5 +472,5 @@ def _impatient() -> list[Json]:
 
 THEMES = (
     *(garbage, namespaces, replicasets, deployments, statefulsets, daemonsets),
-    *(jobs, budgets, quotas, endpoints, volumes),
+    *(jobs, budgets, quotas, endpoints, volumes, versions),
 )

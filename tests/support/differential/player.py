@@ -24,6 +24,7 @@ JOB_BACKOFF_S = 10.0
 """The wait after a Job's first failed pod; it doubles with each further one."""
 INDEX_FAILURES = "batch.kubernetes.io/job-index-failure-count"
 POKED = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "PodDisruptionBudget")
+RESYNCED = ("PersistentVolumeClaim", "PersistentVolume", "ResourceQuota", "HorizontalPodAutoscaler")
 IDLE: dict[str, Json] = {"Pod": {"nodeName": None}, "ReplicaSet": {"replicas": 0}}
 """Keeps a copy from starting, which would race with its deletion by the garbage collector."""
 MISSING_UID = "00000000-0000-4000-8000-000000000000"
@@ -238,7 +239,7 @@ class Player:
         self.expect_events(max(self._delay_s(), self._timer_s(old, obj, is_deleted)))
 
     def _delay_s(self) -> float:
-        if self._all("PersistentVolumeClaim", "PersistentVolume", "ResourceQuota"):
+        if self._all(*RESYNCED):
             return RESYNC_S + QUIET_S
         return BATCH_S if self._all("Job", "Service", "DaemonSet") else QUIET_S
 

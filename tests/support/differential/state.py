@@ -119,6 +119,8 @@ def _without_known_differences(obj: Json, has_pods: bool) -> Json:
         obj["status"] = {key: status.get(key) for key in ("replicas", "readyReplicas")}
     if obj["kind"] == "Deployment":
         status.get("conditions", {}).get("Progressing", {}).pop("message", None)
+    if obj["kind"] == "HorizontalPodAutoscaler":
+        obj.pop("status", None)  # neither cluster has metrics
     if obj["kind"] == "Namespace" and has_pods:
         status.pop("conditions", None)
     return obj

@@ -9,6 +9,8 @@ from typing import Any
 
 import orjson
 
+from . import crds
+
 Json = dict[str, Any]
 
 RESOURCES = {
@@ -30,6 +32,8 @@ RESOURCES = {
     "Job": ("batch/v1", "jobs"),
     "PodDisruptionBudget": ("policy/v1", "poddisruptionbudgets"),
     "EndpointSlice": ("discovery.k8s.io/v1", "endpointslices"),
+    "HorizontalPodAutoscaler": ("autoscaling/v2", "horizontalpodautoscalers"),
+    **crds.RESOURCES,
 }
 CLUSTER_SCOPED = ("Namespace", "Node", "PersistentVolume", "StorageClass")
 HOME, ELSEWHERE = "$-home", "$-elsewhere"

@@ -45,6 +45,8 @@ class ControllerApi(Api):
         """The user and subresource of each SubjectAccessReview that is allowed."""
         self.refused: set[str] = set()
         """The names whose deletion, eviction or scale is refused, and the plurals whose list is."""
+        self.patched_through: dict[str, str] = {}
+        """The API version of the last patch of each name."""
 
     async def Delete(self, request: pb.DeleteRequest, context: Any) -> pb.ObjectReply:
         if request.ref.name in self.refused:
@@ -89,6 +91,7 @@ class ControllerApi(Api):
         return await super().Create(request, context)
 
     async def Patch(self, request: pb.PatchRequest, context: Any) -> pb.ObjectReply:
+        self.patched_through[request.ref.name] = request.ref.version
         part = request.ref.subresource
         request.ref.subresource = {"scale": "", "approval": "status"}.get(part, part)
         reply = await super().Patch(request, context)

@@ -4,7 +4,6 @@ Source: Kubernetes pkg/controlplane/apiserver/aggregator.go,
 staging/src/k8s.io/kube-aggregator/pkg/controllers/autoregister.
 """
 
-import re
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Final
@@ -53,17 +52,6 @@ VERSION_PRIORITY: Final = 100
 """Priorities of the groups and versions that CRDs add."""
 _UNREGISTERED: Final = frozenset({"apiregistration.k8s.io", "metrics.k8s.io"})
 """Not auto-registered: the APIService group itself, and metrics, which add-ons register."""
-_STABILITY = {None: 2, "beta": 1, "alpha": 0}
-_VERSION_NAME = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
-
-
-def version_key(version: str) -> tuple[int, int, int, str]:
-    """Return a key that sorts versions: v1beta1 < v1 < v2; unknown forms come first."""
-    match = _VERSION_NAME.fullmatch(version)
-    if match is None:
-        return (-1, 0, 0, version)
-    major, stability, minor = match.groups()
-    return (_STABILITY[stability], int(major), int(minor or 0), version)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,9 +4,9 @@ Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/
 customresource_handler.go, defaultDeprecationWarning.
 """
 
+from pybernetes.machinery.api_versions import rank
 from pybernetes.machinery.resource import Resource
 
-from ..aggregation.registration import version_key
 from .definition import Definition
 
 
@@ -20,11 +20,9 @@ def warning(definition: Definition, resource: Resource) -> str:
     newer = [
         each.name
         for each in definition.versions
-        if each.is_served
-        and not each.is_deprecated
-        and version_key(each.name) > version_key(version.name)
+        if each.is_served and not each.is_deprecated and rank(each.name) < rank(version.name)
     ]
     text = f"{resource.api_version} {resource.kind} is deprecated"
     if not newer:
         return text
-    return f"{text}; use {resource.group}/{max(newer, key=version_key)} {resource.kind}"
+    return f"{text}; use {resource.group}/{min(newer, key=rank)} {resource.kind}"

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.raw import ApiResource
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
@@ -34,13 +35,13 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
         if obj is None or obj.metadata.deletion_timestamp is None:
             return None
         # never from a cache: a missed object would not be deleted
-        discovered = await context.client.discover(non_empty_in=name)
+        discovered = await context.client.preferred_resources(non_empty_in=name)
         contents, failures = await _contents(context.client, name, discovered)
         last_error = controller.queue.failure(name)
         if isinstance(last_error, ContentsRemain):
             failures += last_error.failures
         aggregated = ExtensionObjects({}, ())
-        if any(resource == API_SERVICES for resource, _ in discovered):
+        if any(each.resource == API_SERVICES for each in discovered):
             aggregated = await list_extension_objects(context.client, name)
         contents |= {
             key: namespace.summarize(key, remaining)
@@ -80,19 +81,15 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
 
 
 async def _contents(
-    client: ObjectsClient, name: str, discovered: Sequence[tuple[Resource, tuple[str, ...]]]
+    client: ObjectsClient, name: str, discovered: Sequence[ApiResource]
 ) -> tuple[dict[Resource, namespace.RemainingObjects], tuple[str, ...]]:
     """Return the remaining objects, and any list errors."""
     contents = {}
     failures: list[str] = []
-    visited: set[tuple[str, str]] = set()
-    for resource, verbs in discovered:
-        key = (resource.group, resource.plural)
+    for each in discovered:
+        resource, verbs = each.resource, each.verbs
         if not resource.namespaced or "/" in resource.plural or not _REQUIRED_VERBS.issubset(verbs):
             continue
-        if key in visited:
-            continue  # another version of the same objects
-        visited.add(key)
         try:
             remaining = await client.list_raw(resource, name)
         except (errors.NotFound, errors.Unavailable, errors.Timeout):

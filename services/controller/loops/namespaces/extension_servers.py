@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery import errors
+from pybernetes.machinery import api_versions, errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 
@@ -24,13 +24,13 @@ class ExtensionObjects:
 
 
 async def list_extension_objects(client: ObjectsClient, namespace: str) -> ExtensionObjects:
-    """List a namespace's objects on the server of each APIService."""
+    """List a namespace's objects on the server of each APIService, in the preferred versions."""
     objects: dict[Resource, list[Json]] = {}
     undiscovered = []
-    for api_service in await client.list_raw(API_SERVICES):
+    visited: set[tuple[str, str]] = set()
+    remote = (each for each in await client.list_raw(API_SERVICES) if "service" in each["spec"])
+    for api_service in sorted(remote, key=_preference):
         spec = api_service["spec"]
-        if "service" not in spec:
-            continue
         group_version = f"{spec['group']}/{spec['version']}"
         try:
             if not _is_available(api_service):
@@ -41,6 +41,9 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
                     each.get("verbs") or ()
                 ):
                     continue
+                if (spec["group"], each["name"]) in visited:
+                    continue
+                visited.add((spec["group"], each["name"]))
                 resource = Resource(
                     spec["group"], spec["version"], each["kind"], each["name"], namespaced=True
                 )
@@ -52,6 +55,11 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
         except errors.ApiError:
             undiscovered.append(group_version)
     return ExtensionObjects(objects, tuple(undiscovered))
+
+
+def _preference(api_service: Json) -> tuple[Any, ...]:
+    spec = api_service["spec"]
+    return spec["group"], -spec.get("versionPriority", 0), api_versions.rank(spec["version"])
 
 
 def _is_available(api_service: Json) -> bool:

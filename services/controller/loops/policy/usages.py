@@ -54,6 +54,7 @@ class Usages:
         self._absent: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit but the API server does not serve yet."""
         context.discovery.add_handler(self._retry_absent)
+        context.caches.drop_handlers.append(lambda resource: changed(resource, ""))
 
     @cached_property
     def _classes(self) -> Informer[DeviceClass]:

@@ -4,8 +4,8 @@ from typing import Any
 import orjson
 import pytest
 
+from pybernetes.machinery.api_versions import rank
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver.core.aggregation.registration import version_key
 from pybernetes.services.apiserver.core.allocators import (
     ClusterIps,
     NodePorts,
@@ -17,14 +17,16 @@ from pybernetes.services.apiserver.core.writing import convert, scale
 
 
 def test_versions_are_sorted_by_stability_then_number() -> None:
-    versions = ["v1", "v1beta1", "v2", "v1alpha1", "v10", "v2beta2"]
-    assert sorted(versions, key=version_key, reverse=True) == [
+    versions = ["v1", "v1beta1", "v2", "v1alpha1", "v10", "foo10", "foo1", "v2beta2"]
+    assert sorted(versions, key=rank) == [
         "v10",
         "v2",
         "v1",
         "v2beta2",
         "v1beta1",
         "v1alpha1",
+        "foo1",
+        "foo10",
     ]
 
 

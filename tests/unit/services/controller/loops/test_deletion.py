@@ -1,5 +1,7 @@
 """The garbage collector and the namespace controllers."""
 
+from dataclasses import replace
+
 import pytest
 
 from pybernetes.api.apiregistration_v1 import APIService
@@ -55,6 +57,30 @@ def test_owners_are_known_while_their_crd_exists(start):
     assert cluster.names(ConfigMap) == ["kept"]
 
 
+def widgets(*versions):
+    return [replace(Widget.resource, version=each) for each in versions]
+
+
+@pytest.mark.parametrize("later", [("v1beta1", "v1", "v2"), ("v2",)])
+def test_dependents_are_orphaned_through_the_version_that_is_preferred_now(start, later):
+    cluster = start("garbage-collector")
+    cluster.serve(ConfigMap, Crd, *widgets("v1beta1", "v1"))
+    for name in ("early", "during", "late"):
+        cluster.put(Widget, name, owner=cluster.put(ConfigMap, f"of-{name}"))
+    cluster.wait()
+    cluster.delete(ConfigMap, "of-early", propagationPolicy="Orphan")
+    cluster.wait()
+    cluster.serve(ConfigMap, Crd, *widgets(*later))
+    cluster.api.objects.fail("List", *[errors.Unavailable("converting")] * 4)
+    cluster.put(Crd, "widgets.example.com")
+    cluster.wait(0.2)
+    cluster.delete(ConfigMap, "of-during", propagationPolicy="Orphan")
+    cluster.wait(60)
+    cluster.delete(ConfigMap, "of-late", propagationPolicy="Orphan")
+    assert [each.metadata.owner_references for each in cluster.all(Widget)] == [(), (), ()]
+    assert [cluster.api.patched_through[name] for name in ("early", "late")] == ["v1", "v2"]
+
+
 def test_the_default_service_account_is_restored(start):
     cluster = start("serviceaccount")
     cluster.put(Namespace, "default")
@@ -95,19 +121,23 @@ def test_a_namespace_reports_content_that_cannot_be_deleted(start, method):
 def test_a_namespace_waits_for_an_extension_api_server_and_its_objects(start):
     cluster = start("namespace")
     cluster.serve(APIService)
-    spec = {"group": "example.com", "version": "v1"}
+    spec = {"group": "example.com", "version": "v1", "versionPriority": 9}
     cluster.put(APIService, "local", spec=spec)
     cluster.put(APIService, "v1.example.com", spec=spec | {"service": {"name": "widgets"}})
+    unlisted = spec | {"version": "v2", "versionPriority": 1, "service": {"name": "widgets"}}
+    cluster.put(APIService, "v2.example.com", spec=unlisted)
     cluster.put(Namespace, "default", **TERMINATING)
     assert problems(cluster) == ["DiscoveryFailed"]
     served = {"name": "widgets", "kind": "Widget", "namespaced": True, "verbs": VERBS}
     items = [{"metadata": {"name": "web", "deletionTimestamp": "2026-01-01T00:00:00Z"}}]
     cluster.api.objects.answers = {
         "/apis/example.com/v1": {"resources": [served, {"name": "widgets/status"}]},
+        "/apis/example.com/v2": {"resources": [served]},
         "/apis/example.com/v1/namespaces/default/widgets": {"items": items},
     }
     available = {"conditions": [{"type": "Available", "status": "True"}]}
-    cluster.edit(APIService, "v1.example.com", status=available)
+    for name in ("v1.example.com", "v2.example.com"):
+        cluster.edit(APIService, name, status=available)
     cluster.wait(2)
     assert "SomeResourcesRemain" in problems(cluster)
     items.clear()

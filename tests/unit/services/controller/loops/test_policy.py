@@ -1,5 +1,7 @@
 """The controllers of PDBs, ResourceQuotas and aggregated ClusterRoles."""
 
+from dataclasses import replace
+
 import pytest
 
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
@@ -157,6 +159,19 @@ def test_a_quota_counts_a_resource_once_its_crd_exists(start):
     assert used(cluster) == {}
     cluster.serve(Crd, Widget)
     cluster.put(Crd, "widgets.example.com")
+    assert used(cluster) == {"count/widgets.example.com": "0"}
+
+
+def test_a_quota_keeps_counting_when_its_crd_gets_a_newer_version(start):
+    cluster = start("resourcequota", "garbage-collector")
+    cluster.serve(Crd, Widget)
+    cluster.put(ResourceQuota, "limits", spec={"hard": {"count/widgets.example.com": "1"}})
+    cluster.put(Widget, "web")
+    assert used(cluster) == {"count/widgets.example.com": "1"}
+    cluster.serve(Crd, Widget, replace(Widget.resource, version="v2"))
+    cluster.put(Crd, "widgets.example.com")
+    cluster.wait()
+    cluster.delete(Widget, "web")
     assert used(cluster) == {"count/widgets.example.com": "0"}
 
 
