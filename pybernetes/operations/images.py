@@ -44,7 +44,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
 
     `name` is for an image that has none. Raises ClusterError.
     """
-    runtime = _runtime_of(spec)
+    runtime = runtime_of(spec)
     if runtime == "docker":
         _require_docker()
         if _engine_has_image("docker", source):
@@ -153,7 +153,7 @@ def _select(entries: Sequence[ImageEntry], text: str) -> tuple[ImageEntry, Seque
 
 def _store_of(spec: ClusterSpec) -> Store:
     """Return the store of a cluster that uses the process runtime. Raises ClusterError."""
-    runtime = _runtime_of(spec)
+    runtime = runtime_of(spec)
     if runtime != "process":
         raise ClusterError(
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
@@ -165,7 +165,7 @@ def _store_of(spec: ClusterSpec) -> Store:
     return store
 
 
-def _runtime_of(spec: ClusterSpec) -> str:
+def runtime_of(spec: ClusterSpec) -> str:
     """Return the nodes' runtime. If `auto` has not chosen yet, this call chooses for the nodes."""
     if spec.runtime != "auto":
         return spec.runtime

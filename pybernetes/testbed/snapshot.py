@@ -5,6 +5,7 @@ With volumes, it is an archive of `pybernetes save`. The objects are relocated a
 
 import asyncio
 import hashlib
+import warnings
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from datetime import timedelta
@@ -81,7 +82,8 @@ def _save(spec: ClusterSpec, path: Path) -> archive.Backup:
 
 def _unpack(spec: ClusterSpec, path: Path) -> None:
     with path.open("rb") as file:
-        copying.unpack(spec, file, archive.read(file, str(path)).parts)
+        for note in copying.unpack(spec, file, archive.read(file, str(path)).parts):
+            warnings.warn(note, stacklevel=1)
 
 
 def key_cache(snapshot: Snapshot, parent: Path) -> Path:

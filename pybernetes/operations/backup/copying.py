@@ -1,7 +1,7 @@
 """`pybernetes up --from`: creates a new cluster from an archive, beside any others."""
 
 import socket
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -20,6 +20,7 @@ from pybernetes.cluster.spec import (
 from pybernetes.cluster.validation import validate
 from pybernetes.component.ids import SystemIds
 from pybernetes.linux.files import sync_directory
+from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from pybernetes.services.nodeagent.images.store import Store
 
 from ..up import purge
@@ -38,6 +39,9 @@ from . import (
 
 FIXED = ("stores", *networks.FLAGS)
 """The fields that only a new cluster can choose."""
+CHANGED = "Besides pods, nodes, Services and their endpoints, these objects have new addresses:"
+RENAMED = "Pods have new UIDs, so these objects have new names:"
+LEFT = "These values were left alone, and may still mean the original's networks:"
 NOT_SAVED = "Not in the archive, and shared with every other cluster here that uses them:"
 FIXED_PORTS = "Only the first cluster on this machine gets these ports on 127.0.0.1:"
 SHARED_NETWORK = (
@@ -62,10 +66,7 @@ def create(
         spec, reservations = _with_addresses(spec, overrides)
         shared = restoring.for_machine(shared, spec, original)
         keys = takeover.restored_keys(backup.keys, spec, is_copy=False)
-        pod_cidr = networks.private_pod_cidr(spec) if spec.has_rootless_network else spec.pod_cidr
-        relocation.relocate(keys, original, spec, pod_cidr)
-        if spec.privileged:  # the host's links and the engine's containers are named after them
-            relocation.renew_pod_uids(keys, SystemIds().uid)
+        report = _rewrite(keys, original, spec)
         ready = relocation.power_off(keys, spec)
         was_there = directory.exists() and load(directory) is None  # it may be a mount point
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -87,6 +88,8 @@ def create(
         notes.append(SHARED_NETWORK)
     if not backup.parts:
         notes.append("This is a backup, which has neither images nor the data of volumes.")
+    for line in report:
+        print(line)
     for note in (
         *notes,
         *outside.listing(NOT_SAVED, outside.volumes(keys, spec)),
@@ -96,19 +99,30 @@ def create(
     return ready, reservations
 
 
+def _rewrite(keys: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec) -> list[str]:
+    """Fit the objects to the copy in place; return what to tell the user."""
+    pod_cidr = networks.private_pod_cidr(spec) if spec.has_rootless_network else spec.pod_cidr
+    changes = relocation.relocate(keys, original, spec, pod_cidr)
+    report = [f"Moved {', '.join(changes.networks)}."] if changes.networks else []
+    report += outside.listing(CHANGED, changes.changed)
+    if spec.privileged:  # the host's links and the engine's containers are named after them
+        report += outside.listing(RENAMED, relocation.renew_pod_uids(keys, SystemIds().uid))
+    return report + outside.listing(f"Warning: {LEFT}", changes.left)
+
+
 def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str]:
     """Fill a new data directory with volumes and images; return warnings. Raises ClusterError."""
     for number in spec.added_nodes:
         spec.added_nodes_dir.mkdir(exist_ok=True)
         (spec.added_nodes_dir / f"node-{number}").touch()
-    programs = ["images"] * ("images" in places) + ["volumes"] * bool(places)
+    programs = ["images", "volumes"] if "images" in places else ["volumes"] if places else []
     with ExitStack() as on_failure:
         if "images" in places:
             (store := Store(spec.image_store)).open()
             on_failure.callback(_remove_images, store, store.layers.names())
         notes = parts.unpack(programs, spec.data_dir, file, places)
         if engine_images.PART in places:
-            engine_images.load(spec, parts.Source(file.fileno(), places))
+            notes += engine_images.load(spec, parts.Source(file.fileno(), places))
         on_failure.pop_all()
     return notes
 

@@ -5,18 +5,28 @@ An engine is shared with other programs, so only the images that objects name ar
 
 import re
 import subprocess
-from collections.abc import Collection, Iterable, Iterator, Sequence
+import tarfile
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from tempfile import NamedTemporaryFile, TemporaryFile
-from typing import Final
+from typing import IO, Any, Final
+
+import orjson
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.core.images.references import parse
 
-from . import parts
+from . import outside, parts
 
 PART: Final = "engine-images"
+OCI_NAME: Final = "io.containerd.image.name"
+DIFFERENT: Final = (
+    "These tags name other images now than when they were saved. They were left alone, so the copy"
+    " runs the current images. For the saved ones, remove the tags first, or add --runtime process:"
+)
+_DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 _IMAGE: Final = re.compile(rb'"(?:image|reference)":"([!#-\[\]-~]+)"')
 
 
@@ -35,16 +45,27 @@ def _qualified(names: Iterable[str]) -> set[str]:
 
 def packed(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Frames:
     """Yield the frames of those `named` images that the engine has. Raises ClusterError."""
-    if runtime == "docker":
-        listing = ["docker", "image", "ls", "--format={{.Repository}}:{{.Tag}}"]
-        export = ["docker", "image", "save"]
-    else:
-        ctr = ("ctr", "-a", spec.cri_socket.removeprefix("unix://"), "-n", "k8s.io", "images")
-        listing, export = [*ctr, "ls", "--quiet"], [*ctr, "export", "-"]
-    present = _qualified(b"".join(_output(listing)).decode().split())
-    if names := sorted(present.intersection(named)):
+    export = ("docker", "image", "save") if runtime == "docker" else (*_ctr(spec), "export", "-")
+    if names := sorted(_tags(spec, runtime).keys() & named):
         for frame in parts.compressed(_output((*export, *names))):
             yield PART, frame
+
+
+def _tags(spec: ClusterSpec, runtime: str) -> dict[str, str]:
+    """Return the engine's fully qualified tags, each with its image's digest."""
+    docker = ("docker", "image", "ls", "--no-trunc", "--format={{.Repository}}:{{.Tag}} {{.ID}}")
+    output = b"".join(_output(docker if runtime == "docker" else (*_ctr(spec), "ls"))).decode()
+    rows = (line.partition(" ") for line in output.splitlines())
+    return {
+        name: digest[0]
+        for tag, _, rest in rows
+        if (digest := _DIGEST.search(rest))
+        for name in _qualified([tag])
+    }
+
+
+def _ctr(spec: ClusterSpec) -> tuple[str, ...]:
+    return "ctr", "-a", spec.cri_socket.removeprefix("unix://"), "-n", "k8s.io", "images"
 
 
 def _output(command: Sequence[str]) -> Iterator[bytes]:
@@ -52,22 +73,74 @@ def _output(command: Sequence[str]) -> Iterator[bytes]:
         try:
             child = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors)
         except FileNotFoundError:
-            raise ClusterError(f"cannot save the images: {command[0]} is not installed") from None
+            raise ClusterError(f"cannot read the images: {command[0]} is not installed") from None
         with child:
             assert child.stdout is not None
             yield from iter(partial(child.stdout.read, parts.FRAME_BYTES), b"")
         if child.returncode:
             errors.seek(0)
             cause = errors.read().decode(errors="replace").strip()
-            raise ClusterError(f"cannot save the images: {command[0]}: {cause}")
+            raise ClusterError(f"cannot read the images: {command[0]}: {cause}")
 
 
-def load(spec: ClusterSpec, source: parts.Source) -> None:
-    """Load the images into a cluster of any runtime. Raises ClusterError, OSError."""
-    from ..images import load_image
+def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
+    """Load the images into a cluster of any runtime; return warnings. Raises ClusterError, OSError.
 
+    A tag that an engine has is never moved, since other clusters and programs use it too.
+    """
+    from .. import images
+
+    runtime = images.runtime_of(spec)
+    present = _tags(spec, runtime) if runtime in ("docker", "cri") else {}
     with NamedTemporaryFile(dir=spec.data_dir, prefix="images.", suffix=".partial") as file:
         with parts.decoding():
             file.writelines(source.contents(PART))
-        file.flush()
-        load_image(spec, file.name, "")
+        saved = remove_tags(file.file, present)
+        if saved.keys() - present.keys():
+            images.load_image(spec, file.name, "")
+    differing = [name for name in saved.keys() & present.keys() if present[name] not in saved[name]]
+    return outside.listing(DIFFERENT, sorted(differing))
+
+
+def remove_tags(file: IO[bytes], unwanted: Collection[str]) -> dict[str, set[str]]:
+    """Edit an image archive in place; return all tags that it had, with their images' digests.
+
+    An engine reads either `manifest.json` or `index.json`, and identifies an image by the digest of
+    its configuration or of its manifest. Raises ClusterError.
+    """
+    digests: dict[str, set[str]] = {}
+
+    def is_wanted(tag: str, blob: str) -> bool:
+        names = _qualified([tag])
+        for name in names:
+            digests.setdefault(name, set()).update(_DIGEST.findall(blob))
+        return not any(name in unwanted for name in names)
+
+    def manifest(entries: list[Json]) -> list[Json]:
+        for each in entries:
+            tags = each.get("RepoTags") or ()
+            each["RepoTags"] = [tag for tag in tags if is_wanted(tag, each["Config"])]
+        return [each for each in entries if each["RepoTags"]]
+
+    def index(tree: Json) -> Json:
+        tree["manifests"] = [
+            each
+            for each in tree["manifests"]
+            if is_wanted(each.get("annotations", {}).get(OCI_NAME, ""), each["digest"])
+        ]
+        return tree
+
+    edits: dict[str, Callable[[Any], Any]] = {"manifest.json": manifest, "index.json": index}
+    file.seek(0)
+    try:
+        with tarfile.open(fileobj=file, mode="r:") as archive:
+            members = [each for each in archive if each.name in edits]
+        for member in members:
+            file.seek(member.offset_data)
+            edited = edits[member.name](orjson.loads(file.read(member.size)))
+            file.seek(member.offset_data)
+            file.write(orjson.dumps(edited).ljust(member.size))  # it can only have shrunk
+    except (tarfile.TarError, ValueError, KeyError) as error:
+        raise ClusterError(f"the archive's images are damaged: {error}") from error
+    file.flush()
+    return digests

@@ -1,5 +1,6 @@
 """Names what a cluster uses outside its data directory, which copies of it would share. Pure."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
@@ -15,24 +16,33 @@ from .relocation import PODS, SERVICES, VOLUMES, name_of, objects
 PREFIXES: Final = (PODS, SERVICES, VOLUMES)
 """The keys that are read."""
 LISTED_MAX: Final = 20
-PV_SOURCES: Final = {"hostPath": "path", "local": "path", "nfs": "server", "csi": "driver"}
-"""The volume sources that keep data, each with the field that describes it."""
+SOURCES: Final = {
+    "hostPath": ("path",),
+    "local": ("path",),
+    "nfs": ("server", "path"),
+    "csi": ("driver", "volumeHandle"),
+}
+"""The volume sources that keep data, each with the fields that describe it."""
 
 
 def volumes(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
-    """Describe the volumes whose data an archive lacks."""
-    found: dict[str, str] = {}
+    """Describe the volumes whose data an archive lacks: each PV, and each other source."""
+    lines = []
     for _, volume in objects(keys, VOLUMES):
         name, path = volume["metadata"]["name"], volume["spec"].get("local", {}).get("path", "")
         is_provisioned = local_volumes.NODE in volume["metadata"].get("labels", {})
         if not (is_provisioned and path.endswith(f"/local-volumes/{name}")):
-            found |= dict.fromkeys(_sources(volume["spec"]), f"PV {name}")
+            lines.append(f"{_source(volume['spec']) or 'an external volume'} (PV {name})")
+    users: defaultdict[str, dict[str, None]] = defaultdict(dict)
     for pod in _pods(keys):
-        for volume in pod["spec"].get("volumes", ()):
-            found |= dict.fromkeys(_sources(volume), "pod {}/{}".format(*name_of(pod)))
+        for source in filter(None, map(_source, pod["spec"].get("volumes", ()))):
+            users[source]["pod {}/{}".format(*name_of(pod))] = None
     for node in spec.kind_nodes:
-        found |= {f"extraMount {each!r}": f"node {node['name']}" for each in node["mounts"]}
-    return [f"{source} ({user})" for source, user in found.items()]
+        for each in node["mounts"]:
+            users[f"extraMount {each!r}"][f"node {node['name']}"] = None
+    for source, (first, *others) in users.items():
+        lines.append(f"{source} ({first}{f' and {len(others)} more' if others else ''})")
+    return lines
 
 
 def host_ports(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
@@ -49,7 +59,8 @@ def host_ports(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
         with suppress(ValueError):  # there is none
             found |= {each.host_port: f"published {user}" for each in published_ports.parse(text)}
     for pod in _pods(keys):
-        for port in (port for each in pod["spec"]["containers"] for port in each.get("ports", ())):
+        containers = (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])
+        for port in (port for each in containers for port in each.get("ports", ())):
             if number := port.get("hostPort"):
                 found[number] = "pod {}/{}".format(*name_of(pod))
     return [f"{port} ({found[port]})" for port in sorted(found)]
@@ -57,7 +68,7 @@ def host_ports(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
 
 def listing(title: str, lines: Sequence[str]) -> list[str]:
     """Return a title with indented lines; nothing if there are none."""
-    more = [f"and {len(lines) - LISTED_MAX} more"] * (len(lines) > LISTED_MAX)
+    more = [f"and {len(lines) - LISTED_MAX} more"] if len(lines) > LISTED_MAX else []
     return ["\n  ".join((title, *lines[:LISTED_MAX], *more))] if lines else []
 
 
@@ -69,7 +80,8 @@ def _pods(keys: Iterable[KeyValue]) -> Iterator[Json]:
             yield pod
 
 
-def _sources(volume: Json) -> Iterator[str]:
-    for kind, field in PV_SOURCES.items():
+def _source(volume: Json) -> str:
+    for kind, fields in SOURCES.items():
         if kind in volume:
-            yield f"{kind} {volume[kind].get(field, '')!r}"
+            return f"{kind} {':'.join(filter(None, map(volume[kind].get, fields)))!r}"
+    return ""

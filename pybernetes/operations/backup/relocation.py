@@ -3,9 +3,12 @@
 Clusters that run at the same time need different networks, so 127.96.3.4 may become 127.97.3.4.
 """
 
+import base64
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -14,8 +17,10 @@ import orjson
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import local_volumes
 from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
+from .addresses import Moves
 from .takeover import NODES
 
 ENCRYPTED: Final = b"k8s:enc:"
@@ -23,34 +28,46 @@ PODS: Final = b"/registry/pods/"
 SERVICES: Final = b"/registry/services/"
 VOLUMES: Final = b"/registry/persistentvolumes/"
 LEASES: Final = b"/registry/coordination.k8s.io/leases/"
-_ADDRESS: Final = re.compile(rb"(?<![\d.])\d{1,3}\.\d{1,3}\.(?=\d+\.\d)")
+SECRETS: Final = b"/registry/secrets/"
+CONFIG_MAPS: Final = b"/registry/configmaps/"
+EVENTS: Final = b"/registry/events/"
+ASSIGNED: Final = (
+    *(PODS, SERVICES, NODES, EVENTS, b"/registry/endpoints/", b"/registry/ranges/"),
+    *(b"/registry/discovery.k8s.io/", b"/registry/networking.k8s.io/ipaddresses/"),
+    b"/registry/networking.k8s.io/servicecidrs/",
+)
+"""The objects in which the cluster itself records addresses."""
 _UID: Final = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 Name = tuple[str, str]
 """The namespace and name of an object."""
 
 
-def relocation(
-    old: ClusterSpec, new: ClusterSpec, networks: Mapping[str, str] = {}
-) -> Callable[[bytes], bytes]:
-    """Return a function that moves the addresses and paths in a text to another cluster.
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """What a copy did to the addresses in its objects."""
 
-    `networks` are further /16s to move.
-    """
+    networks: list[str]
+    """Such as `10.96.0.0/16 to 10.97.0.0/16`."""
+    changed: list[str]
+    """The objects that were changed, except those to which the cluster itself gives addresses."""
+    left: list[str]
+    """Each object with the values that were left alone, and may be wrong now."""
 
-    def prefix(cidr: str) -> bytes:
-        return "{}.{}.".format(*cidr.split(".")).encode()
 
-    moved = {old.pod_cidr: new.pod_cidr, old.service_cidr: new.service_cidr}
-    prefixes = {prefix(a): prefix(b) for a, b in (*moved.items(), *networks.items())}
+def relocation(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
+    """Return a function that moves the addresses and paths in a text to another cluster."""
+    moves, move_paths = _moves(old, new, {}), _paths(old, new)
+    return lambda text: move_paths(moves.apply(text, lambda _: None))
+
+
+def _moves(old: ClusterSpec, new: ClusterSpec, more: Mapping[str, str]) -> Moves:
+    return Moves({old.pod_cidr: new.pod_cidr, old.service_cidr: new.service_cidr, **more})
+
+
+def _paths(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
     old_dir, new_dir = (orjson.dumps(f"{each.data_dir}/nodes/node-")[:-1] for each in (old, new))
-
-    def move(text: bytes) -> bytes:
-        if any(before != after and before in text for before, after in prefixes.items()):
-            text = _ADDRESS.sub(lambda found: prefixes.get(found[0], found[0]), text)
-        return text.replace(old_dir, new_dir)
-
-    return move
+    return lambda text: text.replace(old_dir, new_dir)
 
 
 def objects(keys: Iterable[KeyValue], prefix: bytes) -> Iterable[tuple[KeyValue, Json]]:
@@ -62,24 +79,77 @@ def objects(keys: Iterable[KeyValue], prefix: bytes) -> Iterable[tuple[KeyValue,
         yield each, orjson.loads(each.value)
 
 
-def relocate(keys: Sequence[KeyValue], old: ClusterSpec, new: ClusterSpec, pod_cidr: str) -> None:
-    """Change the keys in place. `pod_cidr` is the range in which the new cluster's pods are."""
+def relocate(
+    keys: Sequence[KeyValue], old: ClusterSpec, new: ClusterSpec, pod_cidr: str
+) -> Changes:
+    """Change the keys in place. Raises ClusterError.
+
+    `pod_cidr` is the range in which the new cluster's pods are.
+    """
     networks = {}
     for _, node in objects(keys, NODES):
         root = node["metadata"].get("annotations", {}).get(local_volumes.ROOT)
         if root and node["metadata"]["name"] == old.node_name(1):
             old = replace(old, data_dir=Path(root).parent.parent.parent)
             networks[node["spec"].get("podCIDR", old.pod_cidr)] = pod_cidr
-    move = relocation(old, new, networks)
-    for each in _readable(keys):
-        each.key, each.value = move(each.key), move(each.value)
+    moves, move_paths = _moves(old, new, networks), _paths(old, new)
+    changed, left = [], []
+    for record in keys:
+        doubts: list[str] = []
+        _rename(record, moves.apply(record.key, doubts.append))
+        if record.value.startswith(ENCRYPTED):
+            continue
+        value = moves.apply(record.value, doubts.append)
+        if value != record.value and not record.key.startswith(ASSIGNED):
+            changed.append(_title(record))
+        record.value = move_paths(value)
+        doubts += _in_base64(record, moves)
+        if doubts and not record.key.startswith(EVENTS):
+            left.append(f"{_title(record)}: {', '.join(dict.fromkeys(doubts))}")
+    if twice := [key for key, count in Counter(each.key for each in keys).items() if count > 1]:
+        raise ClusterError(f"--from: two objects would be named {twice[0].decode()}")
+    return Changes([f"{a} to {b}" for a, b in moves.networks.items()], changed, left)
 
 
-def renew_pod_uids(keys: Sequence[KeyValue], new_uid: Callable[[], str]) -> None:
-    """Replace the UIDs of all pods in place, also where other objects refer to them."""
+def renew_pod_uids(keys: Sequence[KeyValue], new_uid: Callable[[], str]) -> list[str]:
+    """Replace the UIDs of all pods in place, also in other objects; return the renamed ones.
+
+    Raises ClusterError.
+    """
     uids = {pod["metadata"]["uid"].encode(): new_uid().encode() for _, pod in objects(keys, PODS)}
-    for each in _readable(keys):
-        each.value = _UID.sub(lambda found: uids.get(found[0], found[0]), each.value)
+    renew = partial(_UID.sub, lambda found: uids.get(found[0], found[0]))
+    renamed = []
+    for record in keys:
+        if _rename(record, renew(record.key)):
+            renamed.append(_title(record))
+        if not record.value.startswith(ENCRYPTED):
+            record.value = renew(record.value)
+    return renamed
+
+
+def _rename(record: KeyValue, key: bytes) -> bool:
+    """Set a record's key; return whether that is a change. Raises ClusterError."""
+    if key == record.key:
+        return False
+    if record.value.startswith(ENCRYPTED):
+        raise ClusterError(f"--from: {_title(record)} needs another name, but is encrypted")
+    record.key = key
+    return True
+
+
+def _in_base64(record: KeyValue, moves: Moves) -> Iterator[str]:
+    """Yield the entries of a Secret or of `binaryData` that have an address of the original."""
+    field = "data" if record.key.startswith(SECRETS) else "binaryData"
+    if moves.networks and record.key.startswith((SECRETS, CONFIG_MAPS)):
+        for name, encoded in (orjson.loads(record.value).get(field) or {}).items():
+            data = base64.b64decode(encoded or "")
+            doubts: list[str] = []
+            if moves.apply(data, doubts.append) != data or doubts:
+                yield f"{field}.{name}"
+
+
+def _title(record: KeyValue) -> str:
+    return record.key.removeprefix(b"/registry/").decode()
 
 
 def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
@@ -95,8 +165,9 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
             holders.add(pod["metadata"]["name"])
             for each in pod.get("status", {}).get("conditions", ()):
                 if each["type"] in ("Ready", "ContainersReady") and each["status"] == "True":
-                    ready += [name_of(pod)] * (each["type"] == "Ready")
                     each["status"] = "False"
+                    if each["type"] == "Ready":
+                        ready.append(name_of(pod))
             record.value = orjson.dumps(pod)
     for record, lease in objects(keys, LEASES):
         # controller-runtime's identity is POD_UUID; one that is only the pod's name stays valid
@@ -105,10 +176,6 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
             lease["spec"]["holderIdentity"] = ""
             record.value = orjson.dumps(lease)
     return ready
-
-
-def _readable(keys: Iterable[KeyValue]) -> Iterable[KeyValue]:
-    return (each for each in keys if not each.value.startswith(ENCRYPTED))
 
 
 def name_of(tree: Json) -> Name:

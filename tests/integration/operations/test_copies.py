@@ -193,6 +193,21 @@ def assert_equal_and_independent(copy, original):
     assert len(addresses) == 2
 
 
+@pytest.mark.parametrize("runtime", ["docker", "cri"])
+def test_a_copy_never_moves_a_tag_of_the_engine(runtime, stack, tmp_path):
+    original, flags, home = cluster_of(runtime, stack, tmp_path / "source")
+    original.prepare(*flags, mib=1).stop_writing()
+    original.run("save", saved := home / "saved.tar")
+    rebuilt = archive(IMAGE, busybox(), *LAYERS, layer(Entry("rebuilt")), Env=["PATH=/bin"])
+    (file := home / "rebuilt.tar").write_bytes(rebuilt)
+    for name in ("unchanged", "rebuilt"):
+        with ExitStack() as inner:
+            copy = Cluster(inner, home / name)
+            assert (IMAGE in copy.up(f"--from={saved}")) == (name == "rebuilt")
+            assert ("rebuilt" in copy.shell("ls /")) == (name == "rebuilt")
+        original.run("load", file)
+
+
 def test_a_rootless_kind_cluster_is_copied_with_its_mirror_pods(stack):
     user = stack.enter_context(rootless_user())
     original, copy = (

@@ -1,3 +1,4 @@
+import base64
 from dataclasses import replace
 from pathlib import Path
 from uuid import UUID
@@ -5,7 +6,7 @@ from uuid import UUID
 import orjson
 import pytest
 
-from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import local_volumes, published_ports
 from pybernetes.operations.backup import outside
 from pybernetes.operations.backup.relocation import power_off, relocate, relocation, renew_pod_uids
@@ -56,6 +57,53 @@ def test_the_old_directory_and_pod_range_are_read_from_the_node() -> None:
     assert (
         node["metadata"]["annotations"][local_volumes.ROOT] == "/d/c-2/nodes/node-1/local-volumes"
     )
+
+
+def test_a_copy_names_what_it_changed_and_what_it_left() -> None:
+    secret = {"url": base64.b64encode(b"http://127.99.0.1").decode(), "other": "YQ=="}
+    keys = [
+        stored("services/shop/web", "web", spec={"clusterIP": "127.99.0.1"}),
+        stored("configmaps/shop/127.99.0.1", "127.99.0.1"),
+        stored("configmaps/shop/ranges", "ranges", data={"a": "127.98.0.0/15", "b": "127.0.0.0/8"}),
+        stored("secrets/shop/web", "web", data=secret),
+    ]
+    changes = relocate(keys, OLD, NEW, NEW.pod_cidr)
+    assert changes.networks[1] == "127.99.0.0/16 to 127.100.0.0/16"
+    assert changes.changed == ["configmaps/shop/127.100.0.1"]
+    assert changes.left == ["configmaps/shop/ranges: 127.98.0.0/15", "secrets/shop/web: data.url"]
+
+
+def test_a_copy_is_refused_if_it_cannot_rename_an_object() -> None:
+    twins = [stored(f"configmaps/shop/{it}", it) for it in ("127.99.0.1", "127.100.0.1")]
+    with pytest.raises(ClusterError, match="two objects would be named"):
+        relocate(twins, OLD, NEW, NEW.pod_cidr)
+    encrypted = KeyValue(key=b"/registry/secrets/shop/127.99.0.1", value=b"k8s:enc:x")
+    with pytest.raises(ClusterError, match="is encrypted"):
+        relocate([encrypted], OLD, NEW, NEW.pod_cidr)
+
+
+def test_an_object_that_is_named_after_a_pods_uid_is_stored_under_its_new_name() -> None:
+    old, new = (str(UUID(int=each)) for each in range(2))
+    keys = [
+        stored("pods/shop/a", "a", metadata={"uid": old}),
+        stored(f"configmaps/shop/of-{old}", f"of-{old}"),
+    ]
+    assert renew_pod_uids(keys, lambda: new) == [f"configmaps/shop/of-{new}"]
+    assert keys[1] == stored(f"configmaps/shop/of-{new}", f"of-{new}")
+
+
+def test_every_unsaved_pv_is_named() -> None:
+    share = {"nfs": {"server": "nas", "path": "/a"}}
+    keys = [
+        *(stored(f"persistentvolumes/{it}", it, spec=share) for it in "ab"),
+        stored("persistentvolumes/c", "c", spec={"csi": {"driver": "ebs", "volumeHandle": "1"}}),
+        stored("persistentvolumes/d", "d", spec={"iscsi": {}}),
+        *(stored(f"pods/shop/{it}", it, spec={"volumes": [share, share]}) for it in "ef"),
+    ]
+    assert outside.volumes(keys, NEW) == [
+        *("nfs 'nas:/a' (PV a)", "nfs 'nas:/a' (PV b)", "csi 'ebs:1' (PV c)"),
+        *("an external volume (PV d)", "nfs 'nas:/a' (pod shop/e and 1 more)"),
+    ]
 
 
 def test_new_pod_uids_keep_references() -> None:
