@@ -24,11 +24,9 @@ START_ORDER = (
 )
 """Process name prefixes. The processes that take longest to become ready start first."""
 
-STOP_ORDER = (
-    ("machine", "node-", "simulated", "proxy", "controller", "scheduler", "autoscaler"),
-    ("apiserver",),
-    ("store-",),
-)
+STOP_BEFORE_PODS = ("machine", "node-", "simulated", "controller", "scheduler", "autoscaler")
+"""These would react to pods that stop. The others serve them: Services, DNS and the API."""
+STOP_ORDER = (STOP_BEFORE_PODS, ("proxy",), ("apiserver",), ("store-",))
 """Groups of process name prefixes that stop together. Dependencies stop last."""
 
 

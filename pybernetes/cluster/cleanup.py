@@ -3,11 +3,13 @@
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from . import forks, programs, rootless, run_dir
+from . import forks, networks, programs, rootless, run_dir
+from .children import STOP_BEFORE_PODS
 from .plan import Process, node_flags, proxy_flags
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 REMOVE, STOP = "--cleanup=true", "--stop-pods=true"
+KEEP_ADDRESS = "--keep-address=true"
 
 
 def has_pods(spec: ClusterSpec) -> bool:
@@ -17,24 +19,51 @@ def has_pods(spec: ClusterSpec) -> bool:
 
 def clean(
     spec: ClusterSpec,
+    stop_services: Callable[[], None],
     close_inherited: Callable[[], None] = lambda: None,
     remove_pods: bool = False,
     has_networks: bool = True,
 ) -> None:
-    """Stop the pods, and undo the rest, concurrently. Raises ClusterError with the failures.
+    """Stop the pods, and undo the rest. Raises ClusterError with the failures.
 
-    `close_inherited` closes this process's descriptors in a fork. Without `has_networks`, the
-    routes and rules for its CIDRs are another cluster's.
+    The agents must have stopped. `stop_services` stops the remaining processes, once no pod has a
+    use for them. `close_inherited` closes this process's descriptors in a fork. Without
+    `has_networks`, the routes and rules for its CIDRs are another cluster's.
     """
     proxy = Process("proxy", "pybernetes-proxy", (*proxy_flags(spec), REMOVE), "")
     flag = REMOVE if remove_pods or (spec.run / run_dir.DISCARD_PODS).exists() else STOP
-    agents = _agents(spec, range(1, NODES_MAX + 1), flag)
-    has_proxy = has_networks and not spec.is_loopback_only
-    _undo(spec, [*agents, proxy] if has_proxy else agents, close_inherited)
+    numbers = range(1, NODES_MAX + 1)
+    agents = _agents(spec, numbers, flag)
+    if flag == REMOVE:  # a killed pod needs nothing
+        first, last = [], agents
+    elif spec.privileged and len(agents) > 1:  # all pods reach the API server at node 1's IP
+        first, last = _agents(spec, numbers, KEEP_ADDRESS, flag), agents
+    else:
+        first, last = agents, []
+    try:
+        _undo(spec, first, close_inherited)
+    finally:
+        stop_services()
+        has_proxy = has_networks and not spec.is_loopback_only
+        _undo(spec, [*last, proxy] if has_proxy else last, close_inherited)
     if spec.privileged:  # last: both the agents and the proxy had rules in it
         from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 
         remove_unused_iptables()
+
+
+def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) -> None:
+    """Stop what a supervisor has left, in the order that it would have. Raises ClusterError."""
+
+    def stop_services() -> None:
+        run_dir.terminate_all(spec.run, grace_s)
+        rootless.stop(spec)
+
+    running = run_dir.running_pids(spec.run)
+    run_dir.end(
+        (pid for name, pid in running.items() if name.startswith(STOP_BEFORE_PODS)), grace_s
+    )
+    clean(spec, stop_services, remove_pods=remove_pods, has_networks=not networks.are_taken(spec))
 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:
@@ -65,10 +94,10 @@ def _undo(spec: ClusterSpec, processes: list[Process], close_inherited: Callable
         raise ClusterError("\n".join(failures))
 
 
-def _agents(spec: ClusterSpec, numbers: Iterable[int], flag: str) -> list[Process]:
+def _agents(spec: ClusterSpec, numbers: Iterable[int], *flags: str) -> list[Process]:
     """Return the agents of all nodes that ever ran, including removed ones."""
     return [
-        Process(f"node-{number}", "pybernetes-nodeagent", (*node_flags(spec, number), flag), "")
+        Process(f"node-{number}", "pybernetes-nodeagent", (*node_flags(spec, number), *flags), "")
         for number in numbers
         if (spec.data_dir / "nodes" / f"node-{number}").exists()
     ]

@@ -383,14 +383,19 @@ class Supervisor:
         self._publish()
 
     def _stop_all(self) -> None:
-        """Stop all processes, dependencies last; then undo their changes to the host."""
+        """Stop all processes and pods, dependencies last; undo their changes to the host."""
+
+        def stop_services() -> None:
+            for group in after_pods:
+                self._stop(group)
+            old_proxy.kill(self._spec)
+
         self._processes.stopping = True
         self._publish()
-        for group in self._processes.to_stop():
-            self._stop(group)
-        old_proxy.kill(self._spec)
+        before_pods, *after_pods = self._processes.to_stop()
+        self._stop(before_pods)
         try:
-            cleanup.clean(self._spec, lambda: self._close_inherited(""))
+            cleanup.clean(self._spec, stop_services, lambda: self._close_inherited(""))
         finally:
             rootless.stop(self._spec)
 

@@ -24,7 +24,6 @@ from pybernetes.cluster import (
     ports,
     preflight,
     programs,
-    rootless,
     run_dir,
     store_data,
 )
@@ -469,9 +468,7 @@ def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False
         supervisor = run_dir.locked_by(spec.run)
     is_clean = run_dir.end_supervisor(spec.run, supervisor, STOP_TIMEOUT_S)
     if not is_clean or (remove_pods and cleanup.has_pods(spec)):
-        run_dir.terminate_all(spec.run, STOP_TIMEOUT_S)
-        rootless.stop(spec)
-        cleanup.clean(spec, remove_pods=remove_pods, has_networks=not networks.are_taken(spec))
+        cleanup.clean_unsupervised(spec, STOP_TIMEOUT_S, remove_pods=remove_pods)
     launch.forget(spec)
 
 

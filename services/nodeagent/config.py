@@ -105,6 +105,9 @@ class Config(ComponentOptions):
     stop_pods: bool = option(
         False, "stop this node's pods as for a reboot, keeping their logs and emptyDirs, then exit"
     )
+    keep_address: bool = option(
+        False, "with --stop-pods, leave the node's IP on the bridge, for other nodes' pods"
+    )
     bootstrap_kubeconfig: Path | None = option(
         None, "kubeconfig for TLS bootstrapping; used if the node has no certificate"
     )

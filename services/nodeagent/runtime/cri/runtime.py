@@ -290,5 +290,6 @@ async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods)
         await end_pods(runtime)
     finally:
         await runtime.close()
-    node = bridges.within(config.node_ip, config.cluster_cidr)
-    await in_thread(bridges.remove_bridge, config.bridge, node)
+    if not config.keep_address:
+        node = bridges.within(config.node_ip, config.cluster_cidr)
+        await in_thread(bridges.remove_bridge, config.bridge, node)

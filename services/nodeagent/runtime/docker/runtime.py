@@ -353,6 +353,7 @@ async def cleanup(config: Config, end_pods: EndPods = remove_pods) -> None:
     runtime = DockerRuntime(config, SystemClock())
     async with runtime._docker as docker:
         await end_pods(runtime)
-        await remove_network(docker, config)
+        if not config.keep_address:
+            await remove_network(docker, config)
     with suppress(OSError):  # it is kept with the pods
         (config.data_dir / "docker").rmdir()

@@ -489,6 +489,6 @@ async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods)
     """End all pods of this node, and remove its part of the network."""
     await kill_unfinished(config.data_dir.absolute() / "pods")
     await end_pods(ProcessRuntime(config, clock))
-    if not config.node_ip.startswith("127."):
+    if not config.node_ip.startswith("127.") and not config.keep_address:
         node = network.within(config.node_ip, config.cluster_cidr)
         await in_thread(network.remove_bridge, config.bridge, node)

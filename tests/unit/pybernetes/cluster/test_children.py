@@ -21,7 +21,7 @@ def test_processes_with_the_slowest_startup_start_first() -> None:
 
 def test_dependencies_stop_last() -> None:
     stopped = [[child.plan.name for child in group] for group in cluster().to_stop()]
-    assert stopped == [["scheduler", "controller", "proxy", "node-1"], ["apiserver"], ["store-1"]]
+    assert stopped == [["scheduler", "controller", "node-1"], ["proxy"], ["apiserver"], ["store-1"]]
 
 
 def test_a_crashing_process_backs_off_exponentially() -> None:
