@@ -1,14 +1,17 @@
 # Development commands. `make` alone lists them.
 .DEFAULT_GOAL := help
-PYTHON ?= $(or $(shell python3 tools/interpreter.py),python3)
+PYTHON ?= $(or $(shell command -v python3 >/dev/null && python3 tools/interpreter.py),$(error $(NO_PYTHON)))
+NO_PYTHON = no usable Python$(shell command -v python3 >/dev/null || echo '. On Debian or Ubuntu, run: sudo apt-get install python3-venv')
 BIN := .venv/bin
-PIP := $(BIN)/pip install --quiet --disable-pip-version-check
+PIP := $(BIN)/pip install --quiet --disable-pip-version-check --constraint constraints.txt
 # uv takes seconds for what takes pip a minute, but does not know pip's settings.
 define install
-$(PIP) $(1) uv
-$(BIN)/uv pip install --quiet --python $(BIN)/python $(1) --editable '.[dev]' \
-	|| $(PIP) $(1) --editable '.[dev]'
+$(PIP) uv
+$(BIN)/uv pip install --quiet --python $(BIN)/python --constraint constraints.txt --editable '$(1)' \
+	|| $(PIP) --editable '$(1)'
 endef
+# A .venv is replaced if its creation has failed, or if its interpreter is gone.
+NEW_VENV := $(shell test -x $(BIN)/pip && $(BIN)/python -c 'import pip' 2>/dev/null || echo venv)
 export PYBERNETES_DATA_DIR ?= $(CURDIR)/.pybernetes
 # Compiled once, not by each of the hundreds of processes that tests and clusters start.
 export PYTHONDONTWRITEBYTECODE :=
@@ -40,6 +43,11 @@ PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-lo
 RERUN ?=
 # Empty: all long tests. 2/3 is the second of three parts of about equal duration.
 SHARD ?=
+# Set by CI: the core of the long tests runs beside the shard.
+CORE ?=
+# Empty: all long tests. Otherwise names of directories anywhere in tests/, such as 'store node*'.
+AREA ?=
+AREAS = $(foreach name,$(AREA),$(or $(shell find tests -type d -name '$(name)' -prune),$(error tests/ has no directory named $(name))))
 MYPY_WORKERS ?= auto
 # What `make coverage` runs; `tests` is all of `make test`.
 TESTS ?= tests/unit tests/property tests/simulation tests/conformance
@@ -51,9 +59,18 @@ help:  ## list the targets
 
 setup: $(BIN)/.installed  ## create .venv with all dependencies
 
-$(BIN)/.installed: pyproject.toml constraints.txt
-	test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	$(call install,--constraint constraints.txt)
+.PHONY: venv
+venv:
+	$(PYTHON) -m venv --clear .venv
+
+# What a cluster needs, without the dependencies of the tests.
+PROGRAM := $(BIN)/.program
+$(PROGRAM): pyproject.toml constraints.txt $(NEW_VENV)
+	$(call install,.)
+	touch $@
+
+$(BIN)/.installed: $(PROGRAM)
+	$(call install,.[dev])
 	touch $@
 
 clients: setup  ## download kubectl and helm into .clients/bin, for the tests
@@ -63,13 +80,11 @@ clients: setup  ## download kubectl and helm into .clients/bin, for the tests
 try-clients: setup
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
 
-upgrade:  ## upgrade all dependencies and rewrite constraints.txt
+upgrade: setup  ## upgrade all dependencies and rewrite constraints.txt
+	$(BIN)/uv pip compile --quiet --upgrade --universal --python-version 3.11 --all-extras \
+		--no-header --no-annotate --output-file constraints.txt pyproject.toml
 	rm -rf .venv
-	$(PYTHON) -m venv .venv
-	$(call install,)
-	$(PIP) --editable '.[docs]'
-	$(BIN)/pip freeze --disable-pip-version-check --exclude-editable > constraints.txt
-	touch $(BIN)/.installed
+	$(MAKE) setup
 
 proto: setup  ## regenerate pybernetes/rpc, pybernetes/api and the descriptors from protos/
 	bash tools/genproto.sh
@@ -80,7 +95,7 @@ proto-release: setup  ## at a release: record protos/, so that later changes mus
 
 .PHONY: docs
 docs: setup  ## build the manual as a site, in dist/site
-	$(PIP) --constraint constraints.txt --editable '.[docs]'
+	$(PIP) --editable '.[docs]'
 	$(BIN)/mkdocs build --strict
 
 .PHONY: cli-docs
@@ -121,8 +136,9 @@ test: try-clients  ## run the quick tests, which touch every feature (LANES=5 wo
 	$(PYTEST_LANES) -m 'not long and not hosts' --junitxml=dist/junit-quick.xml
 
 .PHONY: test-long
-test-long: try-clients  ## run all other tests; many need root, Docker or etcd (LANES=5 workers, SHARD=2/3 for a third)
-	$(PYTEST_LANES) -m 'long and not hosts' --junitxml=dist/junit-long.xml $(SHARD:%=--shard=%) $(if $(RERUN),--rerun-alone)
+test-long: try-clients  ## run all other tests; many need root, Docker or etcd (AREA=store for one area, SHARD=2/3 for a third, LANES=5 workers)
+	$(PYTEST_LANES) -m 'long and not hosts' --junitxml=dist/junit-long.xml $(AREAS) \
+		$(SHARD:%=--shard=%) $(if $(CORE),--with-core) $(if $(RERUN),--rerun-alone)
 
 .PHONY: test-macos
 test-macos: try-clients  ## run the tests of what works on macOS; on Linux, under an imitation (LANES=5 workers)
@@ -183,14 +199,14 @@ simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF
 imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
-up: setup  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated)
+up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated)
 	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) --nodes $(NODES) --runtime $(RUNTIME) \
 		$(TRANSPORT:%=--transport %) $(ROOTLESS_NETWORK:%=--rootless-network %)
 
-down: setup  ## stop the local cluster; its data is kept
+down: $(PROGRAM)  ## stop the local cluster; its data is kept
 	$(BIN)/pybernetes down
 
-status: setup  ## show the local cluster's processes
+status: $(PROGRAM)  ## show the local cluster's processes
 	$(BIN)/pybernetes status
 
 # Every cluster's directory has a cluster.json or an in-docker.json.
@@ -200,7 +216,7 @@ demo: up  ## start a local cluster (STORES=3 if it is new), deploy the guestbook
 	@echo 'See what runs where with `pybernetes console`; for this cluster, run `make console`.'
 
 .PHONY: console
-console: setup  ## open the web console of the local cluster
+console: $(PROGRAM)  ## open the web console of the local cluster
 	$(BIN)/pybernetes console
 
 bench: setup  ## run most benchmarks, and print their figures (25 minutes)
@@ -262,5 +278,5 @@ mixin-queries: setup  ## list the empty dashboard queries of kubernetes-mixin (K
 bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py
 
-clean: setup  ## stop the cluster and remove its data
+clean: $(PROGRAM)  ## stop the cluster and remove its data
 	$(BIN)/pybernetes down --purge

@@ -19,20 +19,39 @@ ROOT = Path(__file__).parents[1]
 DESCRIBE = ROOT / "tests" / "support" / "interpreter.py"
 NAME = re.compile(r"python3(\.\d+)?")
 PROBE_TIMEOUT_S = 30.0
+GLIBC_MIN = {(3, 15): (2, 39)}
+"""The glibc that orjson's wheels need, by Python version. Without a wheel, it needs Rust."""
+ANOTHER_PYTHON = "Install another with your package manager, or with uv: uv python install 3.14"
 
 
 def main() -> int:
-    """Print the interpreter's path; fail if there is none."""
-    oldest = oldest_version()
-    best_interpreter = best(usable(os.environ.get("PATH", ""), oldest))
-    if best_interpreter is None:
-        min_version = ".".join(map(str, oldest))
-        print(
-            f"no Python {min_version} or newer with venv and ensurepip on the PATH", file=sys.stderr
-        )
+    """Print the interpreter's path; if there is none, fail with the command that installs one."""
+    oldest, path = oldest_version(), os.environ.get("PATH", "")
+    chosen = best(each for each in supported(path, oldest) if not obstacle(each))
+    if chosen is None:
+        too_old = f"No Python {oldest[0]}.{oldest[1]} or newer is on the PATH. {ANOTHER_PYTHON}"
+        print(next(map(obstacle, supported(path, oldest)), too_old), file=sys.stderr)
         return 1
-    print(best_interpreter["executable"])
+    print(chosen["executable"])
     return 0
+
+
+def obstacle(interpreter: dict[str, Any]) -> str:
+    """Return why the installation would fail with this interpreter, and the fix; or nothing."""
+    major, minor = interpreter["version"]
+    libc, libc_version = interpreter["libc"]
+    needed = GLIBC_MIN.get((major, minor), (0, 0))
+    if libc == "glibc" and tuple(map(int, libc_version.split("."))) < needed:
+        return (
+            f"On Python {major}.{minor}, orjson needs glibc {needed[0]}.{needed[1]}, and this"
+            f" machine has {libc_version}. {ANOTHER_PYTHON}"
+        )
+    if not interpreter["makes_environments"]:
+        return (
+            f"{interpreter['executable']} cannot create a virtual environment."
+            f" On Debian or Ubuntu, run: sudo apt-get install python{major}.{minor}-venv"
+        )
+    return ""
 
 
 def oldest_version() -> list[int]:
@@ -58,8 +77,8 @@ def best(interpreters: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
     return best_interpreter
 
 
-def usable(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
-    """Yield the descriptions of usable interpreters, `python3` before versioned names."""
+def supported(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
+    """Yield the descriptions of recent interpreters, `python3` before versioned names."""
     by_path: dict[str, str] = {}
     for directory in filter(os.path.isdir, path.split(os.pathsep)):
         for name in filter(NAME.fullmatch, sorted(os.listdir(directory))):
@@ -69,7 +88,7 @@ def usable(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
         by_path.values(), key=lambda executable: not executable.endswith("python3")
     ):
         info = probe(executable)
-        if info is not None and info["version"] >= oldest and info["makes_environments"]:
+        if info is not None and info["version"] >= oldest:
             yield info
 
 

@@ -161,7 +161,8 @@ def checkout(system: Path, disk: Path) -> None:
         install = f"/{VENV}/bin/pip install --quiet --no-index --no-deps /opt/checkout/dist/*.whl"
         script = 'mount --bind "$0" "$1/opt/checkout" && chroot "$1" env -i sh -c "$2"'
         run("unshare", "--mount", "sh", "-c", script, stage, root, install)
-        (stage / ".venv/bin/.installed").touch()  # for the Makefile
+        for stamp in (".program", ".installed"):  # for the Makefile
+            (stage / ".venv/bin" / stamp).touch()
         _make_disk(stage, disk, "1G", "-L", "checkout")
 
 

@@ -46,6 +46,7 @@ def main() -> None:
         "version": sys.version_info[:2],
         "is_optimised": is_optimised(),
         "makes_environments": all(map(find_spec, ("venv", "ensurepip"))),
+        "libc": platform.libc_ver(),
     }
     sys.stdout.write(json.dumps(info) + "\n")
 

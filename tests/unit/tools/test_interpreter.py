@@ -21,6 +21,7 @@ def install(
     *,
     is_optimised: bool = False,
     makes_environments: bool = True,
+    glibc: str = "2.36",
 ) -> str:
     """Create a fake interpreter that prints the given description; return its path."""
     directory.mkdir(exist_ok=True)
@@ -30,6 +31,7 @@ def install(
         "version": version,
         "is_optimised": is_optimised,
         "makes_environments": makes_environments,
+        "libc": ("glibc", glibc),
     }
     executable.write_text(f"#!/bin/sh\necho '{json.dumps(info)}'\n")
     executable.chmod(0o755)
@@ -65,9 +67,25 @@ def test_old_broken_and_venvless_interpreters_are_skipped(tmp_path: Path) -> Non
     (directory / "python3.14").chmod(0o755)
     result = run_tool(directory)
     assert (result.returncode, result.stdout) == (1, "")
-    assert "no Python 3.11 or newer with venv and ensurepip on the PATH" in result.stderr
+    assert result.stderr.endswith("run: sudo apt-get install python3.12-venv\n")
     usable = install(directory, "python3.11")
     assert run_tool(directory).stdout == f"{usable}\n"
+
+
+@pytest.mark.parametrize(
+    ("version", "cause"),
+    [((3, 10), "No Python 3.11 or newer"), ((3, 15), "orjson needs glibc 2.39")],
+)
+def test_a_python_without_wheels_is_refused_with_a_command(
+    tmp_path: Path, version: tuple[int, int], cause: str
+) -> None:
+    install(tmp_path / "a", "python3", version)
+    result = run_tool(tmp_path / "a")
+    assert (result.returncode, result.stdout) == (1, "")
+    assert cause in result.stderr
+    assert result.stderr.endswith("uv python install 3.14\n")
+    newest = install(tmp_path / "b", "python3", (3, 15), glibc="2.41")
+    assert run_tool(tmp_path / "a", tmp_path / "b").stdout == f"{newest}\n"
 
 
 @pytest.mark.parametrize(

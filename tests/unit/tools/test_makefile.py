@@ -1,12 +1,14 @@
-"""The number of store members that `make up` and `make demo` ask for."""
+"""What the make targets would install and run."""
 
 import os
 import re
+import shutil
+import sys
 from pathlib import Path
 
 import pytest
 
-from tests.support.local_cluster import run
+from tests.support.local_cluster import attempt, run
 from tests.support.paths import ROOT
 
 
@@ -31,3 +33,42 @@ def test_only_the_user_or_a_new_demo_cluster_sets_the_number_of_stores(
     commands = run("make", "--dry-run", "-C", ROOT, *arguments.split(), env=env)
     (flags,) = re.findall(r"pybernetes up (.*)", commands)
     assert re.findall(r"--stores (\S*)", flags) == stores
+
+
+def plan(checkout: Path, *arguments: str) -> str:
+    """Return the commands of a target, in a checkout that only has what make itself reads."""
+    for name in ("Makefile", "pyproject.toml", "constraints.txt"):
+        shutil.copy2(ROOT / name, checkout)
+    command = ("make", "--dry-run", "-C", checkout, "PYTHON=python3", *arguments)
+    result = attempt(*command, env={"PATH": os.environ["PATH"]})
+    return result.stdout + result.stderr
+
+
+@pytest.mark.parametrize("target", ["demo", "status", "console", "down", "clean", "test"])
+def test_only_the_tests_install_their_dependencies(tmp_path: Path, target: str) -> None:
+    installed = set(re.findall(r"--editable '(.*?)'", plan(tmp_path, target)))
+    assert installed == ({".", ".[dev]"} if target == "test" else {"."})
+
+
+@pytest.mark.parametrize("damage", ["none", "no pip", "no interpreter", "not installed"])
+def test_a_half_made_virtual_environment_is_repaired(tmp_path: Path, damage: str) -> None:
+    directory = tmp_path / ".venv/bin"
+    directory.mkdir(parents=True)
+    (directory / "python").write_text(f'#!/bin/sh\nexec {sys.executable} "$@"\n')
+    for name in ("python", "pip", ".program", ".installed"):
+        (directory / name).touch()
+        (directory / name).chmod(0o755)
+    missing = {"no pip": "pip", "no interpreter": "python", "not installed": ".program"}
+    if damage in missing:
+        (directory / missing[damage]).unlink()
+    commands = plan(tmp_path, "setup")
+    assert ("venv --clear" in commands) == damage.startswith("no ")
+    assert ("--editable" in commands) == (damage != "none")
+
+
+def test_an_area_of_the_long_tests_is_every_directory_of_that_name(tmp_path: Path) -> None:
+    for name in ("integration/store", "unit/services/store/store", "integration/node"):
+        (tmp_path / "tests" / name).mkdir(parents=True)
+    selected = re.findall(r" tests/(\S+)", plan(tmp_path, "test-long", "AREA=store"))
+    assert sorted(selected) == ["integration/store", "unit/services/store"]
+    assert "no directory named stroe" in plan(tmp_path, "test-long", "AREA=node stroe")
