@@ -6,11 +6,10 @@ below that range.
 """
 
 import math
-import os
 import random
 import socket
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import cache
 from itertools import count, islice
 from pathlib import Path
@@ -30,8 +29,6 @@ WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
 EPHEMERAL_RANGE_FILE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 PORT_RANGE = range(10_000, 30_000)
 """Above the well-known ports, and below the NodePort range."""
-XDIST_SHARES = 8
-"""The number of port range shards; additional pytest-xdist workers reuse earlier shards."""
 
 
 def choose(
@@ -70,8 +67,8 @@ def without_store_metrics(ports: Mapping[str, int]) -> dict[str, int]:
 def free_port(assigned: Collection[int] = (), claims: list[socket.socket] | None = None) -> int:
     """Return a port in PORT_RANGE that is not `assigned`, and is not in use on this machine.
 
-    Successive calls return different ports, so a process can allocate several before it binds the
-    first. With `claims`, see `take`. Raises LookupError if none is free.
+    Successive calls return different ports, and none that is reserved. With `claims`, see `take`.
+    Raises LookupError if none is free.
     """
     for port in islice(_candidate_ports(), len(PORT_RANGE)):
         if port in assigned:
@@ -81,9 +78,25 @@ def free_port(assigned: Collection[int] = (), claims: list[socket.socket] | None
                 probe.bind(("", port))
             except OSError:
                 continue
-        if claims is None or take(port, claims):
-            return port
+        try:
+            reservation = reserve_port(port)
+        except OSError:
+            continue
+        if claims is None:
+            reservation.close()
+        else:
+            claims.append(reservation)
+        return port
     raise LookupError(f"all ports from {PORT_RANGE.start} to {PORT_RANGE.stop} are taken")
+
+
+@contextmanager
+def reserved_port() -> Iterator[int]:
+    """Yield a free port, which nobody else is given meanwhile. Raises LookupError."""
+    claims: list[socket.socket] = []
+    port = free_port(claims=claims)
+    with claims[0]:
+        yield port
 
 
 def take(port: int, claims: list[socket.socket] | None, host: str = "127.0.0.1") -> bool:
@@ -125,10 +138,6 @@ def _candidate_ports() -> Iterator[int]:
         ephemeral_start = int(EPHEMERAL_RANGE_FILE.read_text().split()[0])
     # If nearly all ports are ephemeral, any port is as good as another.
     usable = range(PORT_RANGE.start, min(PORT_RANGE.stop, ephemeral_start)) or PORT_RANGE
-    # A port is unprotected until its service listens, so pytest-xdist workers get disjoint shares.
-    worker = os.environ.get("PYTEST_XDIST_WORKER", "").removeprefix("gw")
-    if worker.isdecimal():
-        usable = usable[int(worker) % XDIST_SHARES :: XDIST_SHARES] or usable
     rng = random.SystemRandom()
     step = next(
         stride for stride in count(rng.randrange(len(usable))) if math.gcd(stride, len(usable)) == 1

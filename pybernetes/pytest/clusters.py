@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from pybernetes.cluster import data_dirs, launch, run_dir
-from pybernetes.cluster.ports import free_port
+from pybernetes.cluster.ports import reserved_port
 from pybernetes.cluster.spec import (
     CONTEXT,
     HOST,
@@ -218,10 +218,10 @@ class Clusters:
         data_dir = data_dirs.directory_of(keep) if keep else self._next_directory()
         target = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         flags = [] if keep else [f"--owner={os.getpid()}"]
-        if not (data_dir / "cluster.json").exists():
+        is_new = not (data_dir / "cluster.json").exists()
+        if is_new:
             version, gates = self._release(kubernetes_version, feature_gates)
             flags += [f"--kubernetes-version={version}", f"--feature-gates={gates}"]
-            flags.append(f"--api-port={free_port()}")  # other clusters may start concurrently
             flags += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
             flags += [f"--images={images}", f"--context={CONTEXT}"]
             flags.append(f"--rootless-network={rootless_network}")
@@ -232,7 +232,10 @@ class Clusters:
             flags.append(f"--scale-down-threshold={scale_down_threshold}")
             if simulated_nodes is not None:
                 flags.append(f"--simulated-nodes={simulated_nodes}")
-        faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags, meanwhile=_import_client)
+        with reserved_port() as port:  # the default port is left to the user's own cluster
+            if is_new:
+                flags.append(f"--api-port={port}")
+            faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags, meanwhile=_import_client)
         spec = load(data_dir)
         assert spec is not None  # created by `up`
         end = None if keep else partial(asyncio.to_thread, _stop, spec)

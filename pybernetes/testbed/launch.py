@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.client.connection import Connection
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.ports import free_port
+from pybernetes.cluster.ports import reserved_port
 from pybernetes.primitives.dataclass import dataclass
 
 from . import accounts
@@ -98,7 +98,7 @@ async def launch(
         targets = {service: settings.webhook_port or port for service, port in targets.items()}
         ports = sorted(set(targets.values()))
         if settings.webhook_service:
-            ports = [settings.webhook_port or free_port()]
+            ports = [settings.webhook_port or stack.enter_context(reserved_port())]
         if ports:
             env |= {"WEBHOOK_PORT": str(ports[0]), "WEBHOOK_CERT_DIR": str(certificates)}
         if deploy:

@@ -11,10 +11,13 @@ NETWORKS = range(12, 76)
 NETWORK_PORTS = 9_100
 """A network is reserved as this port plus its octet. Clusters allocate higher ones."""
 
+_untried = iter(NETWORKS)
+"""Reservations are per network namespace, and a process may move to another."""
+
 
 def free_network() -> str:
     """Reserve a /16 for the lifetime of this process; return its prefix, such as `10.130`."""
-    for number in NETWORKS:
+    for number in _untried:
         with suppress(OSError):
             reserve_port(NETWORK_PORTS + number).detach()  # stays open until the process exits
             return f"10.{number}"
@@ -23,10 +26,10 @@ def free_network() -> str:
 
 def free_port() -> int:
     """Reserve a free port on this machine for the lifetime of this process."""
-    port = ports.free_port()
     holder = socket.socket()
     # Servers also set SO_REUSEADDR, so they can bind while this socket is not listening.
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    holder.bind(("", port))
+    with ports.reserved_port() as port:
+        holder.bind(("", port))
     holder.detach()  # the socket stays open until the process exits
     return port

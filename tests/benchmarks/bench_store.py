@@ -26,7 +26,7 @@ import store_load as load
 import uvloop
 from store_load import Measurement, Servers
 
-from pybernetes.cluster.ports import free_port
+from pybernetes.testing.ports import free_port
 from tests.benchmarks.results import compare_with_baseline, record, version
 from tests.support import interpreter
 

@@ -16,7 +16,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.ports import free_port
 from pybernetes.component.rpc.channel import dial
 from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.gateway import model
@@ -24,6 +23,7 @@ from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.gateway.limits import GatewayLimits
 from pybernetes.services.proxy.gateway.server import Address, GatewayServer
 from pybernetes.services.proxy.relay.sockets import Network
+from pybernetes.testing.ports import free_port
 from pybernetes.transport import key_pairs
 from tests.support.waiting import eventually
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.networks import reserve
-from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.testing.ports import free_port
 
 from .local_cluster import PYBERNETES, run
 from .requirements import require

@@ -17,7 +17,6 @@ import pytest
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.client.informer import Informers
-from pybernetes.cluster.ports import free_port
 from pybernetes.contracts.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import status
@@ -26,6 +25,7 @@ from pybernetes.services.proxy.core.routes.addresses import localhost_ports
 from pybernetes.services.proxy.core.routes.objects import GROUP
 from pybernetes.services.proxy.routes.certificates import self_signed
 from pybernetes.services.proxy.routes.lookups import Key, Lookups
+from pybernetes.testing.ports import free_port
 from tests.support.routes import gateway_crd, gateway_object, ingress, ingress_path
 from tests.support.waiting import until
 

@@ -10,11 +10,11 @@ import pytest
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import IPAddress
-from pybernetes.cluster.ports import free_port
 from pybernetes.contracts.ingress_ports import LOCALHOST_PORTS
 from pybernetes.contracts.published_ports import ANNOTATION
 from pybernetes.machinery.errors import Forbidden, Invalid
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from pybernetes.testing.ports import free_port
 
 PORT = 8080
 

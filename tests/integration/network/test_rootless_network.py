@@ -15,13 +15,13 @@ import pytest
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.cluster import run_dir
-from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.operations import faults, status
 from pybernetes.pytest import Clusters, CommandError, Pyb
 from pybernetes.services.proxy.firewall.pod_network import is_bridge_filtered
+from pybernetes.testing.ports import free_port
 from tests.support import rootless_user
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.routes import ingress

@@ -8,10 +8,10 @@ from contextlib import suppress
 
 import pytest
 
-from pybernetes.cluster.ports import free_port
 from pybernetes.component.metrics import exposition
 from pybernetes.services.proxy.core.gateway.model import Listener, Match, VirtualHost
 from pybernetes.services.proxy.core.table import Backend
+from pybernetes.testing.ports import free_port
 from tests.support.gateway_lab import (
     GET,
     HOST,

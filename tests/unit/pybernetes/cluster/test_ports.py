@@ -45,6 +45,14 @@ def test_a_port_is_claimed_once_and_only_if_it_has_no_listener(claims: list[sock
     assert ports.take(port, claims)
 
 
+def test_a_reserved_port_is_not_given_to_anybody_else(monkeypatch: pytest.MonkeyPatch) -> None:
+    other = ports.free_port()
+    with ports.reserved_port() as port:
+        monkeypatch.setattr(ports, "_candidate_ports", lambda: iter((port, other)))
+        assert ports.free_port() == other
+    assert ports.free_port() == port
+
+
 def test_clusters_that_start_together_get_different_ports(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, claims: list[socket.socket]
 ) -> None:

@@ -16,7 +16,6 @@ from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.ports import free_port
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress
@@ -32,6 +31,7 @@ from pybernetes.services.proxy.relay.engine import Engine
 from pybernetes.services.proxy.relay.listeners import Listeners
 from pybernetes.services.proxy.sync.follower import Follower, machine, node_addresses
 from pybernetes.services.proxy.sync.syncs import Syncs
+from pybernetes.testing.ports import free_port
 from tests.support.objects import FakeObjects
 from tests.support.own_network import own_network
 from tests.support.waiting import eventually
