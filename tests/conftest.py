@@ -18,10 +18,10 @@ from pybernetes import own_process
 from pybernetes.component import crashes
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from tests.support import forked
-from tests.support.requirements import SKIP_PREFIX, remedy, require
+from tests.support.requirements import SKIP_PREFIX, declared, remedy, require
 from tests.support.suite.event_loop import new_uvloop
 
-PLUGINS = ("groups", "durations", "reruns", "temporary_files")
+PLUGINS = ("groups", "namespaces", "durations", "reruns", "temporary_files")
 pytest_plugins = [f"tests.support.suite.{name}" for name in PLUGINS]
 
 TESTS = Path(__file__).parent
@@ -45,7 +45,8 @@ hypothesis.settings.register_profile(
 )
 hypothesis.settings.load_profile("quick")
 
-LONG_BY_DEFAULT = ("integration", "robustness")
+LONG_BY_DEFAULT = ("integration/", "robustness/")
+INVARIANTS = ("integration/store/", "property/", "robustness/", "simulation/")
 CRASHES_SHOWN = 3
 CRASH_REPORTS = pytest.StashKey[Callable[[], list[str]]]()
 
@@ -90,13 +91,13 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the tests that start real processes `long`, unless they are marked `quick`."""
-    if (
-        item.path.is_relative_to(TESTS)
-        and item.path.relative_to(TESTS).parts[0] in LONG_BY_DEFAULT
-        and not item.get_closest_marker("quick")
-    ):
+    """Add the markers that follow from a test's directory, and from its other markers."""
+    path = item.nodeid.removeprefix("tests/")
+    is_long = path.startswith(LONG_BY_DEFAULT) and not item.get_closest_marker("quick")
+    if is_long or item.get_closest_marker("core"):
         item.add_marker(pytest.mark.long)
+    if path.startswith(INVARIANTS):
+        item.add_marker(pytest.mark.invariant)
 
 
 def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
@@ -115,8 +116,7 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Check the requirements that markers declare, before any fixture starts."""
-    names = [name for marker in item.iter_markers("needs") for name in marker.args]
-    require(*names, *(["docker"] if item.get_closest_marker("docker") else []))
+    require(*declared(item))
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:

@@ -19,7 +19,7 @@ from tests.support.local_containerd import local_containerd
 from tests.support.machines.lab import Lab
 from tests.support.python_image import ensure_python_image
 from tests.support.requirements import require, require_runtime, unmet
-from tests.support.runtime_bench import KINDS, Bench, running
+from tests.support.runtime_bench import Bench, running
 
 RUNTIMES = ("process", pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.long]))
 
@@ -130,7 +130,9 @@ def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield socket
 
 
-@pytest.fixture(params=KINDS)
+@pytest.fixture(
+    params=["fake", "process", "plain", pytest.param("docker", marks=pytest.mark.docker), "cri"]
+)
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
     """An empty instance of each container runtime."""
     require_runtime(request.param)

@@ -3,16 +3,20 @@
 import math
 import random
 from datetime import UTC, datetime, timedelta
+from importlib import import_module
 from typing import Any
 
 import pytest
-from cel_expr_python import cel
-from cel_expr_python.ext import ext_optional
 
 from pybernetes.cel import types
 from pybernetes.cel.environment import Environment
 from pybernetes.cel.errors import CompileError, CostExceeded, EvaluationError
 from pybernetes.cel.values import Duration, Timestamp
+from tests.support.requirements import require
+
+require("cel-expr-python")
+cel = import_module("cel_expr_python.cel")
+ext_optional = import_module("cel_expr_python.ext.ext_optional")
 
 VARIABLES = {
     "n": (types.INT, cel.Type.INT),

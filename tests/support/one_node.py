@@ -15,6 +15,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
+from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import open_groups
 from pybernetes.services.nodeagent.config import Config
@@ -116,9 +117,12 @@ def _cgroups(settings: Config) -> list[str]:
 
 
 def _interfaces(settings: Config) -> Iterator[str]:
-    ports = Path(f"/sys/class/net/{settings.bridge}/brif")
-    for port in ports.iterdir() if ports.is_dir() else ():
-        yield f"interface {port.name}"
+    with Netlink() as kernel:  # /sys shows the network of whoever mounted it
+        if kernel.index(settings.bridge) is None:
+            return
+    command = ("ip", "-json", "link", "show", "master", settings.bridge)
+    for port in filter(None, json.loads(subprocess.check_output(command))):
+        yield f"interface {port['ifname']}"
 
 
 def _files(settings: Config) -> Iterator[str]:

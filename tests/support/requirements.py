@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Iterable
 from ctypes.util import find_library
 from importlib.util import find_spec
@@ -26,6 +27,10 @@ GRPC_JS = Path(__file__).parents[2] / "examples/grpc/node/node_modules/@grpc/grp
 AXE = Path(__file__).parents[2] / "tools/console/node_modules/axe-core/axe.min.js"
 ELF_HEADERS_BYTES = 4096
 """A dynamically linked program names its loader within these first bytes."""
+ON_HOST = frozenset({"docker", "package-index"})
+"""What a worker loses with the host's namespaces; see suite/namespaces.py."""
+
+has_left_host = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +77,15 @@ def _has_grpc_go() -> bool:
     )
 
 
+def _oracle(module: str) -> Requirement:
+    """Return the requirement of a library that pyproject.toml leaves out for lack of a wheel."""
+    return Requirement(
+        advice="use Python 3.14 or older",
+        check=lambda: bool(find_spec(module)),
+        required_in_ci=sys.version_info < (3, 15),
+    )
+
+
 UNSHARE = (
     *("unshare", "--map-root-user", "--net", "--mount-proc", "--pid", "--kill-child", "sh", "-c"),
     *('mount -t tmpfs none /run && mount -t tmpfs none /sys/fs && exec "$@"', "sh"),
@@ -99,6 +113,9 @@ REQUIREMENTS = {
     "ctr": Requirement("containerd"),
     "busybox": Requirement("busybox-static", check=_has_static_busybox),
     "boto3": Requirement(advice="pip install boto3", check=lambda: bool(find_spec("boto3"))),
+    "cel-expr-python": _oracle("cel_expr_python"),
+    "etcd-client-py": _oracle("etcd_client"),
+    "package-index": Requirement(check=lambda: True),
     "curl": Requirement("curl"),
     "docker-registry": Requirement("docker-registry"),
     "etcd": Requirement("etcd-server"),
@@ -143,6 +160,11 @@ REQUIREMENTS = {
     "chromium": Requirement("chromium"),
     "axe": Requirement(advice="run `make console-tools`", check=AXE.exists),
     # Debian does not package these, so a CI machine may have no way to get them.
+    "namespaces": Requirement(
+        advice="run as root, with CAP_SYS_ADMIN",
+        check=lambda: _output("unshare", "--net", "--mount", "true") is not None,
+        required_in_ci=False,
+    ),
     "user-namespaces": Requirement(
         advice="allow unprivileged user namespaces",
         check=lambda: _output(*UNSHARE, "true") is not None,
@@ -193,15 +215,23 @@ def unmet(*names: str) -> list[str]:
     return sorted(missing)
 
 
+def declared(item: pytest.Item) -> list[str]:
+    """Return the requirements that a test's markers name."""
+    names = [name for marker in item.iter_markers("needs") for name in marker.args]
+    return [*names, "docker"] if item.get_closest_marker("docker") else names
+
+
 def require(*names: str) -> None:
     """Skip the current test unless all requirements are met; with `CI=true`, fail it."""
     __tracebackhide__ = True
+    if has_left_host and (lost := sorted(ON_HOST.intersection(names))):
+        pytest.fail(f"{lost[0]} is on the host: declare it with a `needs` marker", pytrace=False)
     if not (missing := unmet(*names)):
         return
     reason = SKIP_PREFIX + ", ".join(missing)
     if os.environ.get("CI") == "true" and any(REQUIREMENTS[n].required_in_ci for n in missing):
         pytest.fail(f"{reason} (CI=true forbids skipping): {remedy(missing)}", pytrace=False)
-    pytest.skip(reason)
+    pytest.skip(reason, allow_module_level=True)
 
 
 def require_runtime(kind: str) -> None:

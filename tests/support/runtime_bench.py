@@ -60,10 +60,6 @@ PROGRAMS = {
 }
 
 
-KINDS = ("fake", "process", "plain", "docker", "cri")
-"""`plain` is the rootless process runtime: no namespaces, and addresses in 127/8."""
-
-
 class Bench:
     """A runtime under test, with a simulated node agent that can be restarted."""
 
@@ -200,7 +196,10 @@ async def running(
     images: str = "never",
     docker_login: Path | None = None,
 ) -> AsyncIterator[Bench]:
-    """Start a runtime of a kind (see KINDS); remove all its resources on exit."""
+    """Start a runtime; remove all its resources on exit.
+
+    The kind `plain` is the rootless process runtime: no namespaces, and addresses in 127/8.
+    """
     settings, clock = one_node.config(directory, NETWORK, kind), SystemClock()
     settings = replace(settings, cri_socket=cri_socket, images=images, docker_login=docker_login)
     address = f"{NETWORK}.1.2"

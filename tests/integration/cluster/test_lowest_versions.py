@@ -13,7 +13,7 @@ from tests.support.local_cluster import run
 from tests.support.paths import ROOT
 
 TIMEOUT_S = 500
-pytestmark = pytest.mark.timeout(TIMEOUT_S)
+pytestmark = [pytest.mark.needs("package-index"), pytest.mark.timeout(TIMEOUT_S)]
 
 UV = (sys.executable, "-m", "uv")
 LOWEST = ("--resolution=lowest-direct", "--only-binary=:all:", "--no-binary=pysyncobj")

@@ -16,7 +16,7 @@ TEST_TOOLS = ("hypothesis", "pytest-asyncio", "pytest-timeout", "pytest-xdist")
 TESTS = ("transport/test_client_certificates.py", "test_tasks.py")
 
 
-@pytest.mark.needs("micromamba")
+@pytest.mark.needs("micromamba", "package-index")
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("version", OTHERS)
 def test_the_hooks_of_ssl_and_asyncio_work(version: str, tmp_path: Path) -> None:

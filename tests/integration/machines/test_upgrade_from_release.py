@@ -28,7 +28,7 @@ from tests.support.rootless_user import rootless_user
 from tests.support.volume_snapshots import claim, crds, snapshot
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.needs("busybox", "package-index"), pytest.mark.timeout(900)]
 
 FIRST, SECOND = "8e5c40a", "a2a864b"
 """The commits of two earlier releases.

@@ -15,7 +15,9 @@ from tests.support.runtime_bench import Bench, running
 HANG_S = 120.0
 
 
-@pytest.fixture(params=["process", "plain", "docker", "cri"])
+@pytest.fixture(
+    params=["process", "plain", pytest.param("docker", marks=pytest.mark.docker), "cri"]
+)
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
     require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from pybernetes.cluster.ports import free_port
+from pybernetes.testing.ports import free_port
 from tests.support import local_containerd
 from tests.support.image_layers import archive, busybox
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
@@ -84,7 +84,15 @@ class Cluster:
         return []
 
 
-@pytest.fixture(params=["process", "rootless", "rootless-full", "docker", "cri"])
+@pytest.fixture(
+    params=[
+        "process",
+        "rootless",
+        "rootless-full",
+        pytest.param("docker", marks=pytest.mark.docker),
+        "cri",
+    ]
+)
 def node(request, tmp_path):
     """Not named `cluster`: that would put its tests into the groups of the shared clusters."""
     kind = request.param

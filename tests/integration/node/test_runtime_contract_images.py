@@ -43,7 +43,9 @@ def name(registry: ImageRegistry) -> str:
     return registry.add(f"team/{uuid.uuid4().hex}:1", built_image)
 
 
-@pytest.fixture(params=["process", "plain", "docker", "cri"])
+@pytest.fixture(
+    params=["process", "plain", pytest.param("docker", marks=pytest.mark.docker), "cri"]
+)
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
     require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""

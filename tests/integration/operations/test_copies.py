@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.ports import free_port
 from pybernetes.linux.pids import thread_states
+from pybernetes.testing.ports import free_port
 from tests.support import local_containerd
 from tests.support.image_layers import Entry, archive, busybox, folder, layer, link
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
@@ -147,7 +147,7 @@ def cluster_of(kind, stack, directory):
         ("process", "rootless beside"),
         ("rootless", "rootless-one-id"),
         ("rootless-one-id", "process"),
-        ("docker", "rootless beside"),
+        pytest.param("docker", "rootless beside", marks=pytest.mark.docker),
         ("cri", "beside"),
     ],
 )

@@ -32,7 +32,10 @@ def address(
         yield store.members[-1].listen
 
 
-@pytest.mark.parametrize("library", ["aetcd", "pyetcd", "etcd_client"])
+@pytest.mark.parametrize(
+    "library",
+    ["aetcd", "pyetcd", pytest.param("etcd_client", marks=pytest.mark.needs("etcd-client-py"))],
+)
 def test_third_party_etcd_client_works(address: str, library: str) -> None:
     result = subprocess.run(
         (sys.executable, PROGRAMS / f"with_{library}.py", *address.split(":")),

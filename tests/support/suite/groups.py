@@ -1,9 +1,10 @@
 """Assigns the tests to xdist groups, each run by one worker, longest first.
 
-A *part* is the tests of one file that are in the same suite and use the same shared cluster. A
+A *part* is the tests of one file that are in the same tier and use the same shared cluster. A
 part is a group of its own, with two exceptions: all parts that share a cluster form one group, and
 the multi-machine parts are divided among `MACHINE_LANES` groups, so that no more run at once.
-A *shard* is a set of whole groups, for one of several CI jobs.
+A *shard* is a share of the parts, for one CI job. Tests that need the host's namespaces all go to
+one worker, whatever their groups.
 """
 
 import json
@@ -12,6 +13,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
+
+from tests.support.requirements import ON_HOST, declared
 
 DURATIONS = Path(__file__).parents[2] / "durations.json"
 DEFAULT_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
@@ -29,6 +32,8 @@ _with_clusters: set[str] = set()
 def pytest_addoption(parser: pytest.Parser) -> None:
     text = "run the Nth of COUNT parts of the selected tests, which take about equally long"
     parser.addoption("--shard", type=parse_shard, default=(1, 1), metavar="N/COUNT", help=text)
+    text = "with --shard: run all tests marked `core`, and divide only the others"
+    parser.addoption("--with-core", action="store_true", help=text)
 
 
 def parse_shard(text: str) -> tuple[int, int]:
@@ -42,9 +47,13 @@ def part_of(item: pytest.Item) -> str:
     """Return the name of a test's part, such as `integration/test_x.py quick, cluster docker`."""
     params = getattr(getattr(item, "callspec", None), "params", {})
     file = item.nodeid.partition("::")[0].removeprefix("tests/")
-    part = f"{file} {'long' if item.get_closest_marker('long') else 'quick'}"
+    part = f"{file} {next(filter(item.get_closest_marker, ('core', 'long')), 'quick')}"
     shared = params.get("cluster") or params.get("transport_cluster")
     return f"{part}, cluster {shared}" if shared else part
+
+
+def needs_host(item: pytest.Item) -> bool:
+    return not ON_HOST.isdisjoint(declared(item))
 
 
 def assign(duration_s: Mapping[str, float]) -> dict[str, str]:
@@ -53,7 +62,7 @@ def assign(duration_s: Mapping[str, float]) -> dict[str, str]:
     total_s: dict[str, float] = defaultdict(float)
     lanes = [f"machines {number}" for number in range(MACHINE_LANES)]
     for part in sorted(duration_s, key=lambda part: -duration_s[part]):
-        group = part.partition(", ")[2] or part
+        group = _cluster_or_part(part)
         if part.startswith(MULTI_MACHINE):
             group = min(lanes, key=total_s.__getitem__)
         groups[part] = group
@@ -61,15 +70,23 @@ def assign(duration_s: Mapping[str, float]) -> dict[str, str]:
     return dict(sorted(groups.items(), key=lambda each: (-total_s[each[1]], each[1], each[0])))
 
 
-def shard(duration_s: Mapping[str, float], number: int, count: int) -> dict[str, str]:
-    """Return one shard of `assign`. Each group, longest first, goes to the shortest shard."""
-    groups = assign(duration_s)
-    total_s = dict.fromkeys(range(1, count + 1), 0.0)
-    shard_of: dict[str, int] = {}
-    for part, group in groups.items():
-        shortest = min(total_s, key=total_s.__getitem__)
-        total_s[shard_of.setdefault(group, shortest)] += duration_s[part]
-    return {part: group for part, group in groups.items() if shard_of[group] == number}
+def shard(duration_s: Mapping[str, float], number: int, count: int) -> list[str]:
+    """Return the parts of one shard. Each, longest first, goes to the shortest shard."""
+    together: dict[str, list[str]] = defaultdict(list)
+    for part in sorted(duration_s):
+        together[_cluster_or_part(part)].append(part)
+    shards: list[list[str]] = [[] for _ in range(count)]
+
+    def total_s(parts: list[str]) -> float:
+        return sum(duration_s[part] for part in parts)
+
+    for parts in sorted(together.values(), key=total_s, reverse=True):
+        min(shards, key=total_s).extend(parts)
+    return shards[number - 1]
+
+
+def _cluster_or_part(part: str) -> str:
+    return part.partition(", ")[2] or part
 
 
 @pytest.hookimpl(trylast=True)
@@ -82,12 +99,19 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         part: recorded[part]["wall_s"] if part in recorded else DEFAULT_S.get(part.split("/")[0], 0)
         for part in by_part
     }
+    core = [part for part in by_part if config.getoption("--with-core") and " core" in part]
+    others = {part: duration_s[part] for part in by_part if part not in core}
+    chosen = core + shard(others, *config.getoption("--shard"))
     items.clear()
-    for part, group in shard(duration_s, *config.getoption("--shard")).items():
+    for part, group in assign({part: duration_s[part] for part in chosen}).items():
         for item in by_part[part]:
-            item.add_marker(pytest.mark.xdist_group(group))
+            item.add_marker(pytest.mark.xdist_group("host" if needs_host(item) else group))
             item.stash[GROUP] = group
             items.append(item)
+    # The host's worker runs its multi-machine tests last, when the others' have finished.
+    on_host = [item for item in items if needs_host(item)]
+    on_host.sort(key=lambda item: part_of(item).startswith(MULTI_MACHINE))
+    items[:] = on_host + [item for item in items if not needs_host(item)]
 
 
 @pytest.hookimpl(trylast=True)

@@ -1,7 +1,7 @@
 """`--rerun-alone`, for CI: a few failed tests run once more, each on an otherwise idle machine.
 
 A test that then passes is printed as flaky, and does not fail the run. Nothing is rerun after a
-crash, a traceback, or a failure of a test that checks stored data or an invariant.
+crash, a traceback, or a failure of a test with the marker `invariant`.
 """
 
 import re
@@ -12,12 +12,6 @@ from collections.abc import Generator
 import pytest
 
 RERUNS_MAX = 3
-INVARIANT = re.compile(
-    r"^tests/(property|robustness|simulation|integration/store)/"
-    r"|backup|restor|chaos|failover|upgrade_from|volume_snap|interrupted|power"
-    r"|kill|surviv|_lose|_lost|_data|_persist"
-)
-"""The IDs of tests that check stored data or an invariant; a test's name states its behaviour."""
 CRASH = re.compile(
     r"Traceback \(most recent call last\)|Fatal Python error| crashed (while running|\(pid)"
 )
@@ -38,7 +32,7 @@ def objection(failures: list[pytest.TestReport]) -> str | None:
     for report in failures:
         if CRASH.search("\n".join([report.longreprtext, *(text for _, text in report.sections)])):
             return f"{report.nodeid} shows a crash or a traceback"
-        if INVARIANT.search(report.nodeid) and report.when != "setup":
+        if "invariant" in report.keywords and report.when != "setup":
             return f"{report.nodeid} checks stored data or an invariant"
     if len({report.nodeid for report in failures}) > RERUNS_MAX:
         return f"more than {RERUNS_MAX} tests failed"

@@ -1,6 +1,8 @@
 """The order of the tests, their recorded times, their event loop, and what CI reruns."""
 
 import json
+import os
+import re
 import shutil
 import subprocess
 import sys
@@ -36,17 +38,49 @@ import asyncio, pytest
 async def test_hangs():
     await asyncio.Event().wait()
 """
+TIERS = """
+import pytest
+
+@pytest.mark.core
+def test_core(): ...
+
+@pytest.mark.long
+def test_long(): ...
+
+def test_quick(): ...
+"""
+NAMESPACES = """
+import os, pathlib, pytest, socket
+from tests.support.requirements import require
+
+def record(name):
+    links = (os.readlink(f"/proc/self/ns/{each}") for each in ("net", "mnt"))
+    pathlib.Path(name).write_text(" ".join(links))
+
+def test_away():
+    record("away")
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        socket.create_connection(server.getsockname()).close()
+    with pytest.raises(pytest.fail.Exception, match="declare it"):
+        require("docker")
+
+@pytest.mark.needs("package-index")
+def test_on_host():
+    record("host")
+"""
 
 
 def run_suite(directory, source, *flags):
     shutil.copy(ROOT / "tests" / "conftest.py", directory)
+    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n long\n core\n needs\n")
     (directory / "test_it.py").write_text(source)
     command = [sys.executable, "-m", "pytest", "-q", "--rerun-alone", *flags]
     return subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
 
 
-def failure(nodeid="tests/integration/test_a.py::test", text="timeout", when="call", **more):
-    return pytest.TestReport(nodeid, (nodeid, 0, ""), {}, "failed", text, when, **more)
+def failure(nodeid="test_a.py::test", text="timeout", when="call", markers=(), **more):
+    keywords = dict.fromkeys(markers, 1)
+    return pytest.TestReport(nodeid, (nodeid, 0, ""), keywords, "failed", text, when, **more)
 
 
 def random_durations(seed):
@@ -70,17 +104,16 @@ def test_groups_are_contiguous_longest_first_and_few_have_several_machines(seed)
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 100])
-def test_every_test_and_every_group_is_in_exactly_one_shard(count):
+def test_every_test_and_every_shared_cluster_is_in_exactly_one_shard(count):
     duration_s = random_durations(count) | {"unit/unrecorded quick": 0}
-    groups = assign(duration_s)
     shards = [shard(duration_s, number + 1, count) for number in range(count)]
-    assert sorted(pair for each in shards for pair in each.items()) == sorted(groups.items())
-    assert sum(len(set(each.values())) for each in shards) == len(set(groups.values()))
+    assert sorted(part for each in shards for part in each) == sorted(duration_s)
+    assert sum("cluster docker" in " ".join(each) for each in shards) == 1
 
 
 def test_shards_are_balanced_by_duration():
     duration_s = {"a": 1, "b": 2, "c": 3, "d": 6}
-    assert [list(shard(duration_s, number, 2)) for number in (1, 2)] == [["d"], ["c", "b", "a"]]
+    assert [shard(duration_s, number, 2) for number in (1, 2)] == [["d"], ["c", "b", "a"]]
 
 
 @pytest.mark.parametrize("text", ["0/3", "4/3", "2", "a/b"])
@@ -96,8 +129,7 @@ def test_a_shard_that_does_not_exist_is_refused(text):
         ([failure(sections=[("log", "Fatal Python error: Aborted")])], "a crash or a traceback"),
         ([failure(text="worker 'gw0' crashed while running 'x'")], "a crash or a traceback"),
         ([failure(), failure(text="proxy crashed (pid 1):", when="teardown")], "a crash"),
-        ([failure("test_a.py::test_writes_survive_a_restart")], "stored data or an invariant"),
-        ([failure("tests/robustness/test_a.py::test")], "stored data or an invariant"),
+        ([failure(markers=["invariant"])], "stored data or an invariant"),
         ([failure(f"test_{number}") for number in range(4)], "more than 3 tests failed"),
     ],
 )
@@ -106,7 +138,7 @@ def test_serious_failures_are_not_rerun(failures, reason):
 
 
 def test_three_ordinary_failures_are_rerun():
-    in_setup = failure("test_backup.py::test", when="setup")
+    in_setup = failure("c", when="setup", markers=["invariant"])
     assert objection([failure("a"), failure("a", when="teardown"), failure("b"), in_setup]) is None
 
 
@@ -127,3 +159,20 @@ def test_a_test_that_hangs_on_uvloop_times_out_and_fails_its_rerun(tmp_path):
     assert result.stdout.count("\n1 failed") == 2
     assert "CancelledError: Timeout" in result.stdout
     assert "FLAKY" not in result.stdout
+
+
+@pytest.mark.long
+def test_the_core_runs_beside_any_shard(tmp_path):
+    flags = ("--collect-only", "-m", "long", "--with-core")
+    outputs = (run_suite(tmp_path, TIERS, *flags, f"--shard={n}/2").stdout for n in (1, 2))
+    assert [re.findall(r"::test_(\w+)", each) for each in outputs] == [["core", "long"], ["core"]]
+
+
+@pytest.mark.long
+@pytest.mark.needs("namespaces")
+def test_only_the_worker_that_needs_the_host_shares_its_namespaces(tmp_path):
+    result = run_suite(tmp_path, NAMESPACES, "--numprocesses=2", "--dist=loadgroup")
+    assert "2 passed" in result.stdout
+    ours = {os.readlink(f"/proc/self/ns/{each}") for each in ("net", "mnt")}
+    shared = [ours & {*(tmp_path / name).read_text().split()} for name in ("host", "away")]
+    assert shared == [ours, set()]
