@@ -35,7 +35,7 @@ STORE ?= ours
 KUBE_APISERVER ?= kube-apiserver
 # Empty: `make bench-api` runs one API server worker for each core.
 WORKERS ?=
-# Tests wait for programs and for seconds to pass: two cores keep up with so many.
+# Long tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder \
 	--durations-file=dist/durations.json
@@ -49,7 +49,7 @@ CORE ?=
 AREA ?=
 AREAS = $(foreach name,$(AREA),$(or $(shell find tests -type d -name '$(name)' -prune),$(error tests/ has no directory named $(name))))
 MYPY_WORKERS ?= auto
-# What `make coverage` runs; `tests` is all of `make test`.
+# What `make coverage` runs; `tests` is all of `make test`, and the core.
 TESTS ?= tests/unit tests/property tests/simulation tests/conformance
 
 .PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
@@ -132,7 +132,9 @@ lint-console: console-tools  ## lint and type-check the console's JavaScript (FI
 	$(CONSOLE_TOOLS)/.bin/biome check $(if $(FIX),--write) --error-on-warnings --config-path tools/console pybernetes/console/static
 	$(CONSOLE_TOOLS)/.bin/tsc --project tools/console
 
-test: try-clients  ## run the quick tests, which touch every feature (LANES=5 workers)
+# Few of these tests wait, and each worker imports them all.
+test: LANES = 3
+test: try-clients  ## run the quick tests, which touch every feature (LANES=3 workers)
 	$(PYTEST_LANES) -m 'not long and not hosts' --junitxml=dist/junit-quick.xml
 
 .PHONY: test-long
@@ -148,7 +150,7 @@ test-macos: try-clients  ## run the tests of what works on macOS; on Linux, unde
 coverage: try-clients  ## measure the branch coverage of each package, in child processes too (TESTS=tests/unit)
 	rm -rf dist/coverage && mkdir -p -m 1777 dist/coverage
 	$(BIN)/coverage run $(PYTEST_LANES) --durations-file=dist/coverage/durations.json \
-		-m 'not long and not hosts' $(TESTS); failed=$$?; \
+		-m '(core or not long) and not hosts' $(TESTS); failed=$$?; \
 	$(BIN)/coverage combine --quiet && $(BIN)/python tools/coverage_report.py && exit $$failed
 
 .PHONY: test-hosts

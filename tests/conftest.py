@@ -1,4 +1,4 @@
-"""Shared test set-up: requirements, the quick and long suites, the event loop, and crashes.
+"""Shared test set-up: requirements, the event loop, and crashes.
 
 Programs that `make clients` fetches take precedence over those on the PATH.
 """
@@ -21,7 +21,7 @@ from tests.support import forked
 from tests.support.requirements import SKIP_PREFIX, declared, remedy, require
 from tests.support.suite.event_loop import new_uvloop
 
-PLUGINS = ("groups", "namespaces", "durations", "reruns", "temporary_files")
+PLUGINS = ("tiers", "groups", "namespaces", "durations", "reruns", "temporary_files")
 pytest_plugins = [f"tests.support.suite.{name}" for name in PLUGINS]
 
 TESTS = Path(__file__).parent
@@ -45,8 +45,6 @@ hypothesis.settings.register_profile(
 )
 hypothesis.settings.load_profile("quick")
 
-LONG_BY_DEFAULT = ("integration/", "robustness/")
-INVARIANTS = ("integration/store/", "property/", "robustness/", "simulation/")
 CRASHES_SHOWN = 3
 CRASH_REPORTS = pytest.StashKey[Callable[[], list[str]]]()
 
@@ -88,16 +86,6 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Add the markers that follow from a test's directory, and from its other markers."""
-    path = item.nodeid.removeprefix("tests/")
-    is_long = path.startswith(LONG_BY_DEFAULT) and not item.get_closest_marker("quick")
-    if is_long or item.get_closest_marker("core"):
-        item.add_marker(pytest.mark.long)
-    if path.startswith(INVARIANTS):
-        item.add_marker(pytest.mark.invariant)
 
 
 def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:

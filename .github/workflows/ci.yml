@@ -55,6 +55,19 @@ jobs:
             dist/durations.json
           if-no-files-found: ignore
 
+  # The README's two commands, as an ordinary user on the newest Python.
+  fresh:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
+      - run: make demo PYTHON=python3
+      - run: make clean
+      - run: CI= make test
+
   macos:
     runs-on: macos-15
     timeout-minutes: 30

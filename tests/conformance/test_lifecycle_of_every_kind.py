@@ -28,6 +28,7 @@ def remove(api: ApiSession, kind: SampleKind, path: str) -> None:
     assert api.expect_error(404, "GET", path)["reason"] == "NotFound"
 
 
+@pytest.mark.sampled
 @every_kind
 def test_kind_is_discovered_with_all_verbs(api: ApiSession, kind: SampleKind) -> None:
     if kind.root.startswith("/apis"):
@@ -40,6 +41,7 @@ def test_kind_is_discovered_with_all_verbs(api: ApiSession, kind: SampleKind) ->
     assert resources[kind.plural]["namespaced"] == kind.namespaced
 
 
+@pytest.mark.sampled
 @every_kind
 def test_object_supports_every_verb_and_emits_watch_events(
     api: ApiSession, kube: ApiServerProcess, kind: SampleKind, namespace: str
@@ -88,6 +90,7 @@ def test_object_supports_every_verb_and_emits_watch_events(
     assert set(event_types[3:-1]) <= {"MODIFIED"}
 
 
+@pytest.mark.sampled
 @every_kind
 def test_delete_collection_honors_the_label_selector(
     api: ApiSession, kind: SampleKind, namespace: str
@@ -120,6 +123,7 @@ def test_delete_collection_rejects_conflicting_propagation_options(
     assert "kept" in names_of(api.get(maps))
 
 
+@pytest.mark.sampled
 @every_kind
 def test_dry_run_stores_nothing(api: ApiSession, kind: SampleKind, namespace: str) -> None:
     collection = kind.collection(namespace)
@@ -136,6 +140,7 @@ def test_dry_run_stores_nothing(api: ApiSession, kind: SampleKind, namespace: st
     remove(api, kind, path)
 
 
+@pytest.mark.sampled
 @every_kind
 def test_object_is_served_as_table_and_partial_metadata(
     api: ApiSession, kind: SampleKind, namespace: str

@@ -18,6 +18,7 @@ KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
 STRICT = "fieldValidation=Strict"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
 def test_kind_accepts_every_patch_type(api: ApiSession, kind: SampleKind, namespace: str) -> None:
     collection = kind.collection(namespace)

@@ -68,6 +68,7 @@ def follow(kube: ApiServerProcess, path: str, cache: Versions, version: str) -> 
     return cache
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(2))
 def test_reflector_converges_to_the_server_state(
     api: ApiSession, kube: ApiServerProcess, namespace: str, seed: int

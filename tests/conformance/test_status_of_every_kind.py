@@ -172,6 +172,7 @@ def remove(api: ApiSession, path: str) -> None:
     api.request("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
 
 
+@pytest.mark.sampled
 @every_status
 def test_create_drops_the_status_except_for_nodes(
     api: ApiSession, resource: str, namespace: str
@@ -182,6 +183,7 @@ def test_create_drops_the_status_except_for_nodes(
     remove(api, path)
 
 
+@pytest.mark.sampled
 @every_status
 def test_status_subresource_supports_patch_and_update(
     api: ApiSession, resource: str, namespace: str
@@ -202,6 +204,7 @@ def test_status_subresource_supports_patch_and_update(
     remove(api, path)
 
 
+@pytest.mark.sampled
 @every_status
 def test_status_subresource_supports_server_side_apply(
     api: ApiSession, resource: str, namespace: str
@@ -224,6 +227,7 @@ def test_status_subresource_supports_server_side_apply(
     remove(api, path)
 
 
+@pytest.mark.sampled
 @every_status
 def test_spec_and_status_updates_ignore_each_other(
     api: ApiSession, resource: str, namespace: str

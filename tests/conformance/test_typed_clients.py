@@ -24,6 +24,7 @@ def protobuf_request(
     return response.status, decode_body(payload)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
 def test_kind_round_trips_through_protobuf(
     api: ApiSession, kube: ApiServerProcess, kind: SampleKind, namespace: str

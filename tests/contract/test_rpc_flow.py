@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import grpc
+import pytest
 
 from tests.support.grpc_pairs import SERVICE, Pairing
 
@@ -40,6 +41,7 @@ class SentCounter:
                 return self.chunks
 
 
+@pytest.mark.sampled
 async def test_slow_client_applies_backpressure_to_the_server(pairing: Pairing) -> None:
     sent = SentCounter()
 
@@ -56,6 +58,7 @@ async def test_slow_client_applies_backpressure_to_the_server(pairing: Pairing) 
         assert len([chunk async for chunk in chunks]) == CHUNKS - 1
 
 
+@pytest.mark.sampled
 async def test_slow_server_applies_backpressure_to_the_client(pairing: Pairing) -> None:
     sent = SentCounter()
     may_read = asyncio.Event()

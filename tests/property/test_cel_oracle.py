@@ -148,6 +148,7 @@ def to_oracle_value(value: Any) -> Any:
     return value
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("block", range(4))
 def test_random_expressions_match_the_reference_implementation(block: int) -> None:
     environment = Environment({name: kind for name, (kind, _) in VARIABLES.items()})

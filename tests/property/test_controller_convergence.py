@@ -5,6 +5,7 @@ from datetime import timedelta
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -104,6 +105,7 @@ CRASHES = st.lists(st.integers(0, 4), max_size=40)
 FAULTS = st.builds(Faults, CRASHES, st.lists(st.integers(0, 6), max_size=40))
 
 
+@pytest.mark.core
 @settings(max_examples=150, deadline=None)
 @given(st.integers(0, 5), STRATEGIES, st.lists(EDITS, max_size=3), FAULTS)
 def test_deployment_converges_despite_faults(

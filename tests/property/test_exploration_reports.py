@@ -74,6 +74,7 @@ class Exploration:
             yield Report(tuple(found), self.ledger.results(), 1.0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_plan_that_differed_is_listed_and_counted_in_the_last_line(seed):
     exploration = Exploration(seed)
@@ -93,6 +94,7 @@ def test_every_plan_that_differed_is_listed_and_counted_in_the_last_line(seed):
         assert last.startswith("Incomplete") or not suspects
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_plans_are_grouped_exactly_if_all_their_differences_agree_and_one_is_confirmed(seed):
     exploration = Exploration(seed)

@@ -156,6 +156,7 @@ def client_traffic(rng: random.Random) -> bytes:
     return mutate(rng, wire)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(4))
 async def test_server_survives_malformed_client_traffic(seed: int) -> None:
     rng = random.Random(seed)
@@ -231,6 +232,7 @@ async def wait_for_call(call: Any) -> None:
         return
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(4))
 async def test_calls_terminate_on_malformed_server_traffic(seed: int) -> None:
     rng = random.Random(seed)

@@ -190,6 +190,7 @@ def parse_with_h11(data: bytes) -> tuple[ParsedRequests, bool]:
         return requests, True
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 async def test_malformed_input_yields_valid_responses_or_a_close(seed: int) -> None:
     rng = random.Random(seed)
@@ -202,6 +203,7 @@ async def test_malformed_input_yields_valid_responses_or_a_close(seed: int) -> N
     assert re.findall(r".* level=(?:error|critical) .*", logs.getvalue()) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 async def test_request_framing_agrees_with_h11(seed: int) -> None:
     rng = random.Random(1_000 + seed)

@@ -142,6 +142,7 @@ class Node(PodBench):
         return any(each.ready for each in self.pod(name).status.container_statuses)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 async def test_pods_converge_and_start_once_whichever_calls_fail(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(pod_actions, "HOOK_RETRIES_MAX", FAULTS_MAX)

@@ -264,6 +264,7 @@ def scores_by_name(names: list[str], scores: list[list[int]]) -> dict[str, tuple
     return dict(zip(names, zip(*scores, strict=True), strict=True)) if names else {}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(12))
 def test_columnar_scheduling_matches_per_node_plugins(seed: int) -> None:
     rng = random.Random(seed)

@@ -109,6 +109,7 @@ def test_computed_victims_match_simulated_victims(seed: int) -> None:
     assert preemptions > 3
 
 
+@pytest.mark.core
 def test_preemption_in_a_large_cluster_finds_a_node_if_one_exists() -> None:
     world = World(Random(1), nodes=COLUMNS_MIN)
     world.preempting.pdbs.clear()

@@ -7,6 +7,7 @@ from itertools import pairwise
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -171,6 +172,7 @@ def disrupt(world: World, disruption: str, ordinal: int) -> None:
             world.set_pod_status(pod, phase="Running", ready=False)
 
 
+@pytest.mark.core
 @settings(max_examples=120, deadline=None)
 @given(
     st.sampled_from(["OrderedReady", "Parallel"]),

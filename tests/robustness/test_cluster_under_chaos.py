@@ -11,6 +11,7 @@ pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("root")]
 SLOWDOWN = 3
 
 
+@pytest.mark.core
 def test_invariants_hold_under_chaos(tmp_path):
     result = run(Plan(seed=12, seconds=12, slowdown=SLOWDOWN), tmp_path, print)
     assert violations(result.history) == {}

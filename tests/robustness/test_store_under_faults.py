@@ -59,6 +59,7 @@ async def test_store_upholds_its_guarantees_under_faults(
     await run_and_check(Plan(seed=seed, seconds=SECONDS, faults=available_faults), tmp_path)
 
 
+@pytest.mark.core
 async def test_single_member_upholds_its_guarantees_under_faults(tmp_path: Path) -> None:
     seconds = 2 * SECONDS  # on slow machines the member is restarting most of the time
     await run_and_check(

@@ -16,6 +16,7 @@ def outcome(release: Release, *events: tuple, **more) -> tuple[list[int], list[s
     return played.serving, played.reasons, played.condition.get("message", "")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [47, 55, 1041])
 def test_a_history_ends_as_available_as_without_the_feature(seed):
     assert run(seed).total() > 0
@@ -33,6 +34,7 @@ def test_the_release_is_restored_if_its_migration_broke_the_old_revision():
     assert message.startswith("Restored quota-api-")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("applier", ["server-side", "client-side", "helm 3", "gitops"])
 def test_the_same_release_is_rolled_out_once_its_cause_is_fixed(applier):
     release = Release(1, "late Secret", container="renamed", variables=("A",))
@@ -42,6 +44,7 @@ def test_the_same_release_is_rolled_out_once_its_cause_is_fixed(applier):
     assert (serving, set(reasons)) == ([1], {"ConfigurationNotFound"})
 
 
+@pytest.mark.core
 def test_a_gitops_tool_gets_fewer_and_fewer_attempts():
     serving, reasons, _ = outcome(Release(1, "crashes"), applier="gitops")
     assert (serving, len(reasons)) == ([0], 6), "in 20 minutes"

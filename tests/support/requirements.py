@@ -6,6 +6,7 @@ test with an unmet requirement is skipped, or fails if the environment has `CI=t
 
 import functools
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -168,6 +169,11 @@ REQUIREMENTS = {
     "user-namespaces": Requirement(
         advice="allow unprivileged user namespaces",
         check=lambda: _output(*UNSHARE, "true") is not None,
+        required_in_ci=False,
+    ),
+    "glibc-2.39": Requirement(
+        advice="use a distribution with glibc 2.39",
+        check=lambda: [*map(int, re.findall(r"\d+", platform.libc_ver()[1]))] >= [2, 39],
         required_in_ci=False,
     ),
     "cgroup-v1": Requirement(

@@ -4,6 +4,8 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.support.paths import ROOT
 
 FENCED = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
@@ -61,6 +63,7 @@ def test_source_paths_in_pages_exist() -> None:
     assert missing == []
 
 
+@pytest.mark.core
 def test_references_to_pages_in_code_resolve() -> None:
     broken = [
         f"{source.relative_to(ROOT)}: {page} {anchor}{heading}"

@@ -85,6 +85,7 @@ def undeclared(source: str) -> list[str]:
     return own_check + sorted(filter(None, used(tree) - declared(tree) - BASE_PROGRAMS))
 
 
+@pytest.mark.core
 def test_every_test_file_declares_the_programs_it_runs() -> None:
     files = [path for path in TESTS.rglob("test_*.py") if path != Path(__file__)]
     undeclared_by_file = {

@@ -112,6 +112,7 @@ def test_no_file_exceeds_the_line_limit() -> None:
     assert {path: size for path, size in sizes.items() if size > LINES_MAX} == {}
 
 
+@pytest.mark.core
 def test_no_function_exceeds_the_line_limit() -> None:
     long = [
         f"{path}:{line} {name} has {size} lines"

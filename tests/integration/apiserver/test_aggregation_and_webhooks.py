@@ -211,7 +211,6 @@ async def _delete_some_notes(cluster: Cluster, group: str) -> None:
         await ObjectsStub(channel).DeleteCollection(request)
 
 
-@pytest.mark.quick
 def test_aggregated_api_serves_its_group_and_receives_user_headers(
     cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -10,8 +10,6 @@ from tests.support.apiserver_process import BOB, ApiServerProcess
 from tests.support.identity_provider import IdentityProvider, identity_provider
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.quick
-
 PODS = "/api/v1/namespaces/default/pods"
 REVIEWS = "/apis/authorization.k8s.io/v1"
 

@@ -2,11 +2,7 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.apiserver_process import ApiServerProcess
-
-pytestmark = pytest.mark.quick
 
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 TRACKING = (

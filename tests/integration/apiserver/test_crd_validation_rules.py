@@ -1,10 +1,6 @@
 """CRD validation rules (x-kubernetes-validations), through kubectl."""
 
-import pytest
-
 from tests.support.kubectl_session import Session
-
-pytestmark = pytest.mark.quick
 
 _CRD = """
 apiVersion: apiextensions.k8s.io/v1

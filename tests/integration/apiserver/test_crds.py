@@ -49,7 +49,7 @@ def api(kube: ApiServerProcess) -> Iterator[ApiSession]:
     session.close()
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_custom_resource_works_with_kubectl_like_a_builtin(session: Session) -> None:
     columns = [
         {"name": "Spec", "type": "string", "jsonPath": ".spec.cronSpec"},

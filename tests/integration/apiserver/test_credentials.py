@@ -14,8 +14,6 @@ from pybernetes.api.rbac_v1 import ClusterRole
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.certificate_requests import private_key, request_tree
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:

@@ -56,7 +56,6 @@ def test_openapi_v2_json_supports_gzip_and_etag(api: ApiServerProcess) -> None:
     assert get(api, "/openapi/v2", Accept="text/html")[0].status == 406
 
 
-@pytest.mark.quick
 def test_openapi_v3_is_fetched_by_hash_and_cacheable(api: ApiServerProcess) -> None:
     index = json.loads(get(api, "/openapi/v3")[1])
     url = index["paths"]["apis/apps/v1"]["serverRelativeURL"]

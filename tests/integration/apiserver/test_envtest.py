@@ -182,6 +182,7 @@ def test_admission_and_conversion_webhooks_are_called(plane: Environment, tmp_pa
         assert plane.request("GET", "/apis/a.example/v2/lamps/good")[1]["converted"] is True
 
 
+@pytest.mark.invariant
 def test_controllers_run_only_on_request_and_objects_survive_a_restart(
     unstarted: Environment,
 ) -> None:

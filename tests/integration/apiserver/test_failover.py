@@ -22,6 +22,8 @@ from tests.support.local_etcd import local_etcd
 from tests.support.local_store import local_store
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.invariant
+
 MAPS = "/api/v1/namespaces/default/configmaps"
 ENDPOINTS = "/api/v1/namespaces/default/endpoints/kubernetes"
 SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"

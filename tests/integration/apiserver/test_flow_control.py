@@ -70,7 +70,6 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProces
         yield process
 
 
-@pytest.mark.quick
 def test_default_flow_schemas_are_created_and_restored(server: ApiServerProcess) -> None:
     def schemas() -> dict[str, list[str]]:
         lines = server.kubectl("get", "flowschemas", "--no-headers").splitlines()

@@ -287,6 +287,7 @@ def test_core_and_events_api_share_the_same_events(api: ApiServerProcess) -> Non
     assert (old["message"], old["involvedObject"]["name"]) == ("It happened.", "p")
 
 
+@pytest.mark.invariant
 def test_data_and_watches_survive_store_and_apiserver_restarts(api: ApiServerProcess) -> None:
     created = create(api, "kept")
     api.kill("store")

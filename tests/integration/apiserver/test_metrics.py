@@ -20,8 +20,6 @@ from tests.support.apiserver_process import ADMIN, ApiServerProcess
 from tests.support.scrapes import Scrape
 from tests.support.webhook_server import WebhookServer
 
-pytestmark = pytest.mark.quick
-
 REQUESTS = "apiserver_request_total"
 SECONDS = "apiserver_request_duration_seconds"
 SLI = "apiserver_request_sli_duration_seconds"

@@ -107,6 +107,7 @@ async def fill_and_delete(client: ObjectsClient, name: str) -> None:
     await asyncio.gather(fill(LATHES), fill(Secret.resource), client.delete(Namespace, name))
 
 
+@pytest.mark.invariant
 @pytest.mark.timeout(240)
 async def test_no_object_outlives_its_namespace_despite_a_controller_kill(
     pyb_factory: Clusters,

@@ -19,8 +19,6 @@ from pybernetes.services.apiserver.settings.options import AuthenticationOptions
 from tests.support.identity_provider import IdentityProvider, identity_provider
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.quick
-
 API_AUDIENCE = "https://kubernetes.default.svc"
 
 

@@ -128,7 +128,6 @@ async def send_request(
     return await asyncio.to_thread(send_blocking)
 
 
-@pytest.mark.quick
 async def test_every_method_is_proxied_with_path_query_and_body(
     api: ApiServerProcess, proxy_path: str
 ) -> None:

@@ -87,7 +87,6 @@ async def test_list_larger_than_one_grpc_message_is_paginated(server: ApiServerP
         assert not (await client.list(Secret, "default")).items
 
 
-@pytest.mark.quick
 async def test_object_size_limits_are_enforced_at_the_boundary(server: ApiServerProcess) -> None:
     def annotated(name: str, data_bytes: int, annotation_bytes: int) -> dict[str, object]:
         metadata = {"name": name, "annotations": {"a": "x" * (annotation_bytes - 1)}}

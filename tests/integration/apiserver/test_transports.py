@@ -36,7 +36,7 @@ async def test_connect_reaches_the_cluster_from_either_transport(
         ]
 
 
-@pytest.mark.quick
+@pytest.mark.core
 @pytest.mark.parametrize("name", ["apiserver", "scheduler", "controller", "proxy", "node-1"])
 def test_one_port_serves_health_metrics_and_grpc(
     transport_cluster: LocalCluster, name: str

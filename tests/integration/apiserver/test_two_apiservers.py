@@ -21,7 +21,10 @@ ROUNDS = 15
 SERVICES_EACH = 10
 
 # Python's ssl leaks a socket that is reset before its handshake, as when a server is killed.
-pytestmark = pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning")
+pytestmark = [
+    pytest.mark.invariant,
+    pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning"),
+]
 
 Pair = tuple[ApiServerProcess, ApiServerProcess]
 
@@ -65,7 +68,7 @@ def list_by_name(api: ApiServerProcess, path: str) -> dict[str, dict[str, Any]]:
     return {item["metadata"]["name"]: item for item in body["items"]}
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_concurrent_updates_are_not_lost(pair: Pair) -> None:
     status, _ = pair[0].request("POST", MAPS, config_map("counter", count="0"))
     assert status == 201

@@ -24,6 +24,8 @@ from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess, runnin
 from tests.support.local_cluster import LocalCluster
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.invariant
+
 OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 UNSAFE = {OPTION: True}
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

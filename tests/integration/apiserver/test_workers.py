@@ -139,6 +139,7 @@ def test_workers_share_a_quota_and_one_rotated_audit_log(server):
     assert max(map(len, logs)) <= 1 << 20
 
 
+@pytest.mark.invariant
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
 def test_a_failed_worker_is_replaced_and_loses_no_acknowledged_write(server, number):
     (worker,) = children(server.pid("apiserver"))

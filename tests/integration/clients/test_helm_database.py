@@ -12,6 +12,8 @@ from pybernetes.api.batch_v1 import CronJob, Job
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.pytest import Pyb
 
+pytestmark = pytest.mark.invariant
+
 CHART = Path(__file__).parent / "charts" / "database"
 CHART_ROW, TEST_ROW = ["filled by the chart"], ["written by us"]
 

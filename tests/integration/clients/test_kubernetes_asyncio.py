@@ -11,8 +11,6 @@ from kubernetes_asyncio.client.exceptions import ApiException
 
 from tests.support.apiserver_process import ApiServerProcess
 
-pytestmark = pytest.mark.quick
-
 EVENT_TIMEOUT_S = 10
 
 

@@ -16,8 +16,6 @@ from lightkube.types import CascadeType, PatchType
 
 from tests.support.apiserver_process import ApiServerProcess
 
-pytestmark = pytest.mark.quick
-
 WAIT_S = 60
 
 

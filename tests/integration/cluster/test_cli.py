@@ -30,7 +30,6 @@ def shell(script, program="bash"):
     return subprocess.run([program, "-c", script], capture_output=True, text=True, timeout=120)
 
 
-@pytest.mark.quick
 def test_only_commands_that_read_follow_the_kubeconfig():
     down = shell("pybernetes down --purge")
     assert down.returncode == 0
@@ -84,7 +83,6 @@ def test_logs_are_followed_while_a_hint_restarts_the_cluster(shop, tmp_path):
         assert (logs.communicate()[1], logs.returncode) == ("", 130)
 
 
-@pytest.mark.quick
 def test_logs_are_escaped_and_end_with_their_pipe(shop):
     (shop.spec.logs / "idle.log").write_bytes(b"\x1b[2J\xff\n")
     result = shell("pybernetes logs idle -f --name shop | head -1")

@@ -36,6 +36,7 @@ def objects(cluster: LocalCluster) -> list[tuple[str, str | None, object]]:
     ]
 
 
+@pytest.mark.invariant
 def test_a_version_is_kept_raised_and_restored_but_never_lowered(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c", runtime="fake", simulated_nodes=1)
     directory, archive = f"--data-dir={cluster.data_dir}", tmp_path / "1.31.tar.gz"
@@ -80,7 +81,6 @@ def load_balancer(name: str, address: str = "") -> str:
     )
 
 
-@pytest.mark.quick
 @pytest.mark.pybernetes(kubernetes_version="1.32", runtime="fake")
 def test_load_balancers_get_distinct_addresses_without_ip_address_objects(pyb) -> None:
     def holders() -> list[str]:

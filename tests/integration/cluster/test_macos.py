@@ -49,6 +49,7 @@ def output(*arguments) -> str:
     return result.stdout
 
 
+@pytest.mark.invariant
 @pytest.mark.needs("kubectl")
 def test_a_cluster_survives_the_loss_of_a_service_and_its_supervisor_and_a_restart(tmp_path):
     directory = tmp_path / ("longer than a socket's path " * 4).strip()

@@ -69,6 +69,7 @@ def installed(wheel: Path, tmp_path: Path) -> Iterator[dict[str, str]]:
         output_of(sys.executable, "-m", "pybernetes", "down", "--purge", cwd=tmp_path, env=env)
 
 
+@pytest.mark.core
 def test_the_wheel_has_one_top_level_package_with_all_tracked_files(wheel: Path) -> None:
     names = zipfile.ZipFile(wheel).namelist()
     assert {name.partition("/")[0].partition("-")[0] for name in names} == {"pybernetes"}
@@ -78,6 +79,7 @@ def test_the_wheel_has_one_top_level_package_with_all_tracked_files(wheel: Path)
     assert {Path(name).name for name in names if "/licenses/" in name} == {"LICENSE", "NOTICE"}
 
 
+@pytest.mark.core
 def test_a_cluster_starts_next_to_an_unrelated_services_package(
     installed: dict[str, str], tmp_path: Path
 ) -> None:

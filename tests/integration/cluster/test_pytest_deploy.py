@@ -44,7 +44,7 @@ def write(directory: Path, files: dict[str, str]) -> None:
 
 
 @pytest.mark.needs("user-namespaces")
-@pytest.mark.parametrize("copies", [pytest.param(1, marks=pytest.mark.quick), 2])
+@pytest.mark.parametrize("copies", [1, 2])
 def test_an_operator_runs_in_place_of_its_pod(
     cluster: Cluster, tmp_path: Path, copies: int
 ) -> None:

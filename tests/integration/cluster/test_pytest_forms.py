@@ -21,7 +21,6 @@ def pyb(pyb_factory: Clusters) -> Iterator[Pyb]:
         yield pyb
 
 
-@pytest.mark.quick
 def test_list_takes_several_kinds_and_dicts_of_labels(pyb: Pyb) -> None:
     kinds = [each["kind"] for each in pyb.list("all,pods")]
     assert sorted(kinds) == ["Cart", "Deployment", "Pod", "Pod", "ReplicaSet", "Service"]

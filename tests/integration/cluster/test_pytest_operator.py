@@ -318,6 +318,7 @@ def test_each_test_can_install_the_same_chart(pyb: Pyb, tmp_path: Path) -> None:
         pyb.helm("status", "my")
 
 
+@pytest.mark.invariant
 def test_nothing_outlives_a_killed_test_process(tmp_path: Path) -> None:
     script = "setsid sleep 900 & echo $!; sleep 900 & echo $!; echo $$; wait"
     code = (

@@ -151,6 +151,7 @@ def test_fixtures_work_rootless(pytester: pytest.Pytester) -> None:
     assert {"events.txt", "objects.yaml"} < {each.name for each in failure_dir.iterdir()}
 
 
+@pytest.mark.invariant
 def test_killed_pytest_run_leaks_no_processes(pytester: pytest.Pytester) -> None:
     (pytester.path / "test_it.py").write_text(
         "def test_it(pyb_cluster):\n    print(pyb_cluster.spec.run, flush=True)\n    input()\n"

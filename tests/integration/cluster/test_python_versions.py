@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.local_cluster import run
 from tests.support.paths import ROOT
+from tests.support.requirements import require
 
 TIMEOUT_S = 500
 SUPPORTED = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
@@ -20,6 +21,8 @@ TESTS = ("transport/test_client_certificates.py", "test_tasks.py")
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("version", OTHERS)
 def test_the_hooks_of_ssl_and_asyncio_work(version: str, tmp_path: Path) -> None:
+    if version == "3.15":
+        require("glibc-2.39")  # for orjson's wheel
     python = tmp_path / "python/bin/python"
     create = ("micromamba", "create", "--yes", "--channel=conda-forge", "--no-pyc")
     run(*create, f"--prefix={tmp_path}/python", f"python={version}", timeout_s=TIMEOUT_S)

@@ -23,7 +23,7 @@ from tests.support.machines.ha_cluster import HaCluster
 from tests.support.routes import ingress
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.invariant, pytest.mark.needs("busybox"), pytest.mark.timeout(400)]
 
 NODE_PORT = 30080
 DNS = "10.96.0.10"

@@ -140,6 +140,7 @@ def test_two_copies_have_their_own_addresses_and_accept_stored_tokens(pyb_factor
         assert len(other.in_namespace(shop.namespace).list("carts")) == 1
 
 
+@pytest.mark.invariant
 def test_additions_and_edited_data_are_undone_in_the_same_cluster(pyb_factory, shop) -> None:
     states = {}
     for _ in range(3):
@@ -195,6 +196,7 @@ spec:
 """
 
 
+@pytest.mark.invariant
 @pytest.mark.needs("kubectl", "user-namespaces")
 @pytest.mark.parametrize("start", [Clusters.__call__, Clusters.in_processes])
 def test_a_snapshot_can_have_volumes(pyb_factory, start) -> None:
@@ -348,6 +350,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.invariant
 def test_a_pool_exits_and_removes_its_files_when_its_parent_is_killed(tmp_path: Path) -> None:
     with subprocess.Popen(
         (sys.executable, "-c", PARENT),

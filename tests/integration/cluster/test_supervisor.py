@@ -148,6 +148,7 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
     assert launch.read(cluster.spec).settings == {}
 
 
+@pytest.mark.invariant
 def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_path):
     installed = tmp_path / "site-packages" / "pybernetes"
     shutil.copytree(Path(pybernetes.__file__).parent, installed)
@@ -171,6 +172,7 @@ def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_
         cluster.down()
 
 
+@pytest.mark.invariant
 @pytest.mark.needs("root")
 def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
     with (
@@ -211,6 +213,7 @@ def shell(cluster, script):
     return run("bash", "-euc", f"cd {cluster.data_dir.parent}\n{commands}", env=env)
 
 
+@pytest.mark.invariant
 @pytest.mark.needs("etcdctl")
 def test_startup_fails_after_store_data_loss_and_documented_recovery_works(tmp_path):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:

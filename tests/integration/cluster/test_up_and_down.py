@@ -26,6 +26,7 @@ def pids_of(cluster: LocalCluster) -> dict[str, int]:
     return {name: process["pid"] for name, process in cluster.processes().items()}
 
 
+@pytest.mark.core
 @pytest.mark.needs("ip")
 def test_second_up_preserves_objects_and_down_cleans_up(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
@@ -60,6 +61,7 @@ def test_second_up_preserves_objects_and_down_cleans_up(tmp_path: Path) -> None:
     assert not cluster.data_dir.exists()
 
 
+@pytest.mark.invariant
 def test_selected_controllers_persist_across_down(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c", nodes=0, simulated_nodes=1)
     refusal = failing(*map(str, cluster.up_command[1:]), "--controllers=*,-deploy")
@@ -76,6 +78,8 @@ def test_selected_controllers_persist_across_down(tmp_path: Path) -> None:
         cluster.down(purge=True)
 
 
+@pytest.mark.core
+@pytest.mark.invariant
 def test_up_is_idempotent_and_replaces_a_killed_supervisor(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     cluster.up()
@@ -214,6 +218,7 @@ def test_a_port_in_use_is_reported(tmp_path: Path) -> None:
     assert f"cannot listen on 127.0.0.1:{port}: Address already in use" in message
 
 
+@pytest.mark.invariant
 def test_corrupt_data_fails_startup_with_an_explanation(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").write_text('{"format": 1, "stores"')
     assert "is damaged" in failing("up", f"--data-dir={tmp_path}")

@@ -9,7 +9,7 @@ import pytest
 from tests.support.paths import ROOT
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_imports_clusters_operators_and_explore_leave_the_process_as_it_was(tmp_path):
     (tmp_path / "test_it.py").symlink_to(ROOT / "tests/support/user_process.py")
     variables = {name: value for name, value in os.environ.items() if not name.startswith("GRPC_")}

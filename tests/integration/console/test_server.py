@@ -84,7 +84,6 @@ async def test_a_malformed_request_is_not_logged_and_an_unfinished_one_is_closed
     assert [each for each in caplog.records if each.exc_info] == []
 
 
-@pytest.mark.quick
 async def test_only_the_static_files_are_served(http) -> None:
     async with http.get("/") as index:
         assert (index.status, index.content_type) == (200, "text/html")
@@ -108,7 +107,6 @@ async def test_only_the_static_files_are_served(http) -> None:
         assert response.status == 405
 
 
-@pytest.mark.quick
 async def test_the_host_must_be_loopback_and_the_origin_must_equal_it(console, http) -> None:
     for host in ("example.test", "localhost.example.test", "127.0.0.1.example.test:80", ""):
         async with http.get("/", headers={"Host": host}) as response:

@@ -30,7 +30,6 @@ def kubeconfig(api: ApiServerProcess) -> Path:
     return Path(api.environment(ADMIN)["KUBECONFIG"])
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("example", EXAMPLES, ids=[str(n) for n in range(len(EXAMPLES))])
 async def test_example_runs_successfully(example: str, kubeconfig: Path) -> None:
     code = compile(example, str(DOCUMENT), "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)

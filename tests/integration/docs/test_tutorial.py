@@ -14,7 +14,7 @@ from tests.support.paths import ROOT
 MANIFEST = re.compile(r"```yaml\n# (\S+\.yaml)\n(.*?)```\n", re.DOTALL)
 
 
-@pytest.mark.quick
+@pytest.mark.core
 @pytest.mark.needs("kubectl", "curl")
 def test_tutorial_commands_print_the_documented_output(tmp_path: Path) -> None:
     """A command for which the page shows no output only has to succeed."""

@@ -72,7 +72,6 @@ spec: {hostPID: true, containers: [{name: web, image: "nginx:1"}], priorityClass
 """
 
 
-@pytest.mark.quick
 def test_validating_policy_checks_deployments_against_params(session: Session) -> None:
     session.write("policy.yaml", POLICY)
     for name, params, action in (("strict", "limits", "Deny"), ("hint", "hints", "Warn")):
@@ -163,7 +162,6 @@ The ValidatingAdmissionPolicy "replicas" is invalid: spec.validations[0].express
 """)
 
 
-@pytest.mark.quick
 def test_pod_security_and_priority_admission(session: Session) -> None:
     session.write("pod.yaml", POD)
     violation = "host namespaces (hostPID=true)"

@@ -63,6 +63,7 @@ def test_apply_reports_created_configured_and_unchanged(api: ApiServerProcess) -
     assert applied["spec"]["strategy"]["rollingUpdate"]["maxSurge"] == "25%"
 
 
+@pytest.mark.core
 def test_wide_output_has_the_same_columns_as_kubernetes(api: ApiServerProcess) -> None:
     api.kubectl("create", "deployment", "wide", "--image=nginx:1")
     header, *rows = api.kubectl("get", "deploy", "wide", "-o", "wide").splitlines()

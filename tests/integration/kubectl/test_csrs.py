@@ -3,15 +3,12 @@
 import base64
 from typing import Any
 
-import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from tests.support.apiserver_process import ApiServerProcess
-
-pytestmark = pytest.mark.quick
 
 
 def csr(name: str) -> dict[str, Any]:

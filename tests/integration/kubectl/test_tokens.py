@@ -7,8 +7,6 @@ import pytest
 
 from tests.support.kubectl_session import Session
 
-pytestmark = pytest.mark.quick
-
 
 def claims(token: str) -> dict[str, object]:
     body = token.split(".")[1]

@@ -21,7 +21,7 @@ from tests.support.waiting import until
 
 from .test_join_and_leave import call
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.invariant, pytest.mark.timeout(600)]
 NO_IMAGES = "--images=never"
 
 

@@ -147,7 +147,6 @@ def test_a_joined_machine_renews_its_certificates(machines: tuple[Machine, Machi
         assert one.kubectl("exec", pod, "--", "echo", "hello") == "hello\n"
 
 
-@pytest.mark.quick
 def test_cluster_is_unreachable_from_other_hosts_without_an_api_address(
     machines: tuple[Machine, Machine],
 ) -> None:

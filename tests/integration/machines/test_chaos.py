@@ -7,7 +7,7 @@ from tests.support.machines.chaos.run import Plan, run
 from tests.support.machines.chaos.schedule import ISOLATE, KINDS, Fault, Round, schedule
 from tests.support.machines.lab import Lab
 
-pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("busybox")]
+pytestmark = [pytest.mark.invariant, pytest.mark.timeout(400), pytest.mark.needs("busybox")]
 
 SEED, SECONDS, SLOWDOWN = 13, 12, 4
 ON_ETCD = pytest.param("etcd", marks=pytest.mark.needs("etcd", "etcdctl"))

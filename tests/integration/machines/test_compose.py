@@ -102,6 +102,7 @@ def container(server: str) -> str:
     return f"pybernetes-{server}-1"
 
 
+@pytest.mark.invariant
 @pytest.mark.timeout(1800)
 @pytest.mark.needs("dockerd", "docker-compose", "iptables", "systemd")
 def test_compose_up_starts_three_servers_that_run_pods_and_keep_their_data(lab: Lab) -> None:

@@ -127,6 +127,7 @@ def assert_a_worker_gets_no_keys(server, worker):
         assert result.stdout.split()[:1] == ["no"], result.stderr
 
 
+@pytest.mark.core
 def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab):
     server, worker = lab.add("server"), lab.add("worker", subnet=1)
     form_cluster([server])
@@ -258,6 +259,7 @@ def interrupt(machine, has_reached_step, *arguments):
     machine.boot()
 
 
+@pytest.mark.invariant
 @pytest.mark.timeout(900)
 def test_join_and_leave_can_be_retried_after_a_power_failure(lab):
     one, two, three = (lab.add(name) for name in ("one", "two", "three"))

@@ -18,7 +18,7 @@ from tests.support.machines.lab import Lab
 from tests.support.machines.machine import Machine
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.timeout(600), pytest.mark.needs("kubectl")]
+pytestmark = [pytest.mark.invariant, pytest.mark.timeout(600), pytest.mark.needs("kubectl")]
 
 
 def pki(machine: Machine, name: str) -> str:

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.machines.lab import Lab, Machine
 
-pytestmark = [pytest.mark.needs("etcdctl"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.invariant, pytest.mark.needs("etcdctl"), pytest.mark.timeout(300)]
 
 STORE = Path(sys.executable).with_name("pybernetes-store")
 TIMEOUT_S = 30

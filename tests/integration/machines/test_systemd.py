@@ -23,7 +23,11 @@ from tests.support.machines.systemd_machine import SystemdMachine
 from tests.support.paths import ROOT
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("systemd", "busybox"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.invariant,
+    pytest.mark.needs("systemd", "busybox"),
+    pytest.mark.timeout(600),
+]
 
 UNIT = "pybernetes.service"
 SLEEP = ("sleep", "987654")

@@ -28,7 +28,11 @@ from tests.support.rootless_user import rootless_user
 from tests.support.volume_snapshots import claim, crds, snapshot
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("busybox", "package-index"), pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.invariant,
+    pytest.mark.needs("busybox", "package-index"),
+    pytest.mark.timeout(900),
+]
 
 FIRST, SECOND = "8e5c40a", "a2a864b"
 """The commits of two earlier releases.
@@ -221,6 +225,7 @@ def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, instal
     assert_is_refused(old_bin, first)
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("release", [FIRST, SECOND, THIRD])
 def test_up_replaces_the_services_of_a_running_release(lab, install, release):
     machine = lab.add("one")
@@ -290,7 +295,9 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
     assert stored(two) == before
 
 
-@pytest.mark.parametrize("is_root", [True, False], ids=["root", "rootless"])
+@pytest.mark.parametrize(
+    "is_root", [pytest.param(True, marks=pytest.mark.core), False], ids=["root", "rootless"]
+)
 def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, is_root):
     machine, old_bin = lab.add("one"), install(FIFTH)
     kinds, ids = "deployments,services,secrets,pvc,pv,crd", "-o=jsonpath={..containerID}"

@@ -108,7 +108,6 @@ def config_map(name: str, data: dict[str, str]) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
 
 
-@pytest.mark.quick
 def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
     dns_cluster: LocalCluster,
 ) -> None:
@@ -156,7 +155,6 @@ def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
         assert resolve_last("db.corp") == []
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("name", ["coredns-custom", "coredns"])
 def test_a_corefile_applies_at_once_and_survives_a_bad_edit_and_a_restart(
     dns_cluster: LocalCluster, name: str
@@ -195,7 +193,6 @@ def test_a_corefile_applies_at_once_and_survives_a_bad_edit_and_a_restart(
         until(records, [])
 
 
-@pytest.mark.quick
 def test_kube_dns_resolves_to_the_dns_server(dns_cluster: LocalCluster) -> None:
     address, name = dns_cluster.spec.dns_address, "kube-dns.kube-system.svc.cluster.local"
     until(

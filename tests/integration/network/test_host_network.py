@@ -139,6 +139,7 @@ def test_default_deny_firewalls_are_opened_only_for_the_cluster(lab):
     assert "pybernetes" not in host.run("nft", "list", "ruleset")
 
 
+@pytest.mark.invariant
 def test_pods_obey_an_iptables_kill_switch_while_it_is_on(lab):
     host, outside = lab.add("host"), lab.add("outside")
     host.run("iptables", "-P", "FORWARD", "DROP")  # as Docker does

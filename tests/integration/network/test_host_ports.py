@@ -72,7 +72,6 @@ def node_ips(pyb: Pyb) -> list[str]:
     ]
 
 
-@pytest.mark.quick
 def test_nodes_on_one_machine_can_use_the_same_host_port(pyb: Pyb) -> None:
     port, (one, two) = free_port(), node_ips(pyb)
     for name, node in (("first", "node-1"), ("second", "node-2")):

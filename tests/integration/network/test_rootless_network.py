@@ -145,7 +145,7 @@ def get(address: str) -> str:
 
 @pytest.fixture(scope="module")
 def rootless(request: pytest.FixtureRequest, pyb_factory: Clusters) -> Iterator[Rootless]:
-    """The quick test has its own cluster and networks: it may run during or after the rest."""
+    """This test has its own cluster and networks: it may run during or after the rest."""
     for check in (("unshare", "--map-root-user", "--net", "true"), ("test", "-r", __file__)):
         if subprocess.run([*as_non_root(), *check], check=False).returncode != 0:
             pytest.skip("the non-root user cannot create namespaces or read the tests")
@@ -166,7 +166,7 @@ def rootless(request: pytest.FixtureRequest, pyb_factory: Clusters) -> Iterator[
             environment.run("down")
 
 
-@pytest.mark.quick
+@pytest.mark.core
 @pytest.mark.parametrize("rootless", [84], indirect=True, ids=["own cluster"])
 def test_pods_reach_the_api_server_services_and_each_other(rootless: Rootless) -> None:
     rootless.assert_pods_are_connected()
@@ -276,6 +276,7 @@ def test_network_policies_are_enforced(rootless: Rootless) -> None:
     assert reached() == [*targets]
 
 
+@pytest.mark.invariant
 def test_pod_network_survives_kills_of_cluster_components(rootless: Rootless) -> None:
     before = [pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()]
     for name in ("supervisor", "node-1", "proxy"):
@@ -305,6 +306,7 @@ def test_pods_restart_when_the_network_holder_is_killed(rootless: Rootless) -> N
     rootless.assert_pods_are_connected()
 
 
+@pytest.mark.invariant
 def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
     def user_namespace_of(process: Path) -> str:
         try:

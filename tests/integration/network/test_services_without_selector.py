@@ -8,8 +8,6 @@ from pybernetes.api.core_v1 import Endpoints
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.pytest import Pyb
 
-pytestmark = pytest.mark.quick
-
 SLICES = "kubernetes.io/service-name=classic"
 
 

@@ -57,6 +57,7 @@ async def test_pod_ip_comes_from_the_cni_plugin_of_the_runtime(bench: Bench) -> 
     assert await bench.run("cat /etc/hosts") == [f"{CNI_POD_IP}\tweb"]
 
 
+@pytest.mark.invariant
 async def test_containers_survive_a_containerd_restart_and_events_resume(
     bench: Bench, engine: LocalContainerd
 ) -> None:

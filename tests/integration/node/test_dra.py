@@ -127,7 +127,6 @@ def events(pyb: Pyb, reason: str) -> list[str]:
     return [each.message for each in pyb.list(Event) if each.reason == reason]
 
 
-@pytest.mark.quick
 def test_claim_from_a_template_gates_its_pod_and_is_deleted_with_it(pyb: Pyb) -> None:
     pyb.apply(pod("job", "sh", "-c", "echo $CLAIM", resourceClaimTemplateName="one-gpu"))
     pyb.settle()
@@ -190,6 +189,7 @@ def test_pod_is_evicted_when_its_device_is_tainted(pyb: Pyb) -> None:
     pyb.wait(ResourceClaim, "shared", lambda claim: claim.status.allocation is None)
 
 
+@pytest.mark.invariant
 def test_devices_are_allocated_exclusively_across_a_scheduler_kill(pyb: Pyb) -> None:
     model = {"cel": {"expression": f"device.attributes['{pyb.namespace}'].size > 1"}}
     pool, device_class = (

@@ -97,7 +97,6 @@ def test_pod_over_its_emptydir_size_limit_is_evicted(small_node: LocalCluster) -
     assert '\nkubelet_evictions{eviction_signal="emptydirfs.limit"} 1.0\n' in metrics
 
 
-@pytest.mark.quick
 def test_pod_bound_by_node_name_is_rejected_if_it_does_not_fit(small_node: LocalCluster) -> None:
     resources = {"requests": {"memory": "1Gi"}}
     run(small_node, "huge", "sleep", "1000", resources=resources, nodeName="node-1")

@@ -77,6 +77,7 @@ def command(verb: str, cluster: ClusterSpec, *args: str | Path) -> int:
     return main([verb, f"--data-dir={cluster.data_dir}", *map(str, args)])
 
 
+@pytest.mark.invariant
 def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) -> None:
     assert command("load", cluster, docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app:1")) == 0
     rebooted = Store(cluster.image_store)

@@ -215,6 +215,7 @@ async def test_mirrors_are_tried_first_and_skipped_if_they_lack_the_image(
     assert [each.path for each in empty.requests] == ["/v2/library/app/manifests/1"]
 
 
+@pytest.mark.invariant
 async def test_interrupted_download_is_resumed(
     store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -246,6 +247,7 @@ def corrupt_layers() -> Iterator[tuple[str, bytes, str]]:
     yield "frames", b"\x28\xb5\x2f\xfd" + bytes(range(256)), "damaged"
 
 
+@pytest.mark.invariant
 @pytest.mark.parametrize(("name", "sent", "message"), list(corrupt_layers()))
 async def test_corrupt_layer_is_reported_and_leaves_no_files(
     store: Store, registry_: ImageRegistry, name: str, sent: bytes, message: str
@@ -382,6 +384,7 @@ asyncio.run(Puller(store, "x86_64").pull(parse(sys.argv[2]), ()))
 """
 
 
+@pytest.mark.invariant
 async def test_killed_pull_does_not_affect_the_next_pull(
     store: Store, registry_: ImageRegistry
 ) -> None:
@@ -402,6 +405,7 @@ async def test_killed_pull_does_not_affect_the_next_pull(
     assert list(staging.iterdir()) == []
 
 
+@pytest.mark.invariant
 async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
     store: Store, registry_: ImageRegistry
 ) -> None:
@@ -421,6 +425,7 @@ async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
     assert leftovers(store) == []
 
 
+@pytest.mark.invariant
 async def test_layer_replaced_during_a_flush_does_not_count_as_flushed(
     store: Store, registry_: ImageRegistry
 ) -> None:

@@ -32,7 +32,7 @@ from pybernetes.services.nodeagent.images.store import Store, layer_name
 from tests.support.image_layers import Entry, archive, digest_of, layer
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.needs("root", "mkfs.ext4")
+pytestmark = [pytest.mark.core, pytest.mark.invariant, pytest.mark.needs("root", "mkfs.ext4")]
 
 SEEDS = range(int(os.environ.get("PYBERNETES_IMAGE_SEEDS", "2")))
 CLUSTERS, BUILDS, ROUNDS, FILES, CALLS_MAX = 3, 12, 6, 20, 500

@@ -26,7 +26,7 @@ from tests.support import one_node
 from tests.support.interruptions import cancelled_at, changes_of, killed_at
 from tests.support.requirements import require_runtime
 
-pytestmark = pytest.mark.needs("root")
+pytestmark = [pytest.mark.invariant, pytest.mark.needs("root")]
 
 NETWORK = free_network()
 CONCURRENCY = 8

@@ -17,7 +17,7 @@ from tests.support.image_layers import Entry, image, layer
 from tests.support.image_registry import ImageRegistry
 from tests.support.interruptions import cancelled_at, changes_of, killed_at
 
-pytestmark = pytest.mark.needs("root")
+pytestmark = [pytest.mark.invariant, pytest.mark.needs("root")]
 
 LAYERS = (layer(Entry("one/file", b"1")), layer(Entry("one/two/file", b"2")))
 FILES = [Path(module.__file__) for module in (store, layer_store, layers, folders, add)]

@@ -120,7 +120,7 @@ def node(small_cluster: LocalCluster) -> Iterator[Node]:
     kubectl("delete", "clusterrole/scraper", "clusterrolebinding/scraper")
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_requests_are_authenticated_and_authorized(node: Node) -> None:
     assert node.request("/healthz", token="") == (401, "Unauthorized")
     assert node.request("/no/such/path", token="nobody's") == (401, "Unauthorized")

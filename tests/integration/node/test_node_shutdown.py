@@ -22,8 +22,6 @@ from pybernetes.services.nodeagent.node.runtimes import cleanup
 from pybernetes.testing.ports import free_port
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.quick
-
 SETTINGS = """
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration

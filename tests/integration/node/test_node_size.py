@@ -148,7 +148,6 @@ def test_usage_is_that_of_the_pods_and_shrinking_below_it_evicts_the_largest(clu
     until(lambda: limits_of(cluster, "small"), (1000, 192))
 
 
-@pytest.mark.quick
 @pytest.mark.pybernetes(runtime="fake", node_cpu=0.5, node_memory="1Gi")
 def test_marker_sets_the_capacity(pyb: Pyb) -> None:
     (fake,) = pyb.list("nodes")

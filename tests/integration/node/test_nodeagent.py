@@ -166,6 +166,7 @@ async def test_pod_runs_logs_and_is_deleted(agent: Agent) -> None:
     assert {"Container created", "Container started"} <= messages
 
 
+@pytest.mark.invariant
 async def test_restart_after_sigkill_adopts_running_pods(agent: Agent) -> None:
     agent.run("web", SLEEP)
     await eventually(agent.ready)
@@ -179,6 +180,7 @@ async def test_restart_after_sigkill_adopts_running_pods(agent: Agent) -> None:
     assert after.pod_ip == before.pod_ip != agent.pod("next").status.pod_ip
 
 
+@pytest.mark.invariant
 async def test_rapid_pod_churn_leaks_no_resources(agent: Agent) -> None:
     agent.run("steady", SLEEP)
     await eventually(lambda: agent.ready("steady"))

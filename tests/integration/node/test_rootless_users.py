@@ -207,6 +207,7 @@ def test_memory_volumes_outlive_the_agent_and_pods_restart_with_the_network(
     until(runs, ["a", "b"])
 
 
+@pytest.mark.invariant
 @pytest.mark.needs("kubectl")
 def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: Clusters) -> None:
     """Without --full, a cluster stores them as versions up to 0.2.0 did."""

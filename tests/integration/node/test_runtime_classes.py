@@ -9,8 +9,6 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:

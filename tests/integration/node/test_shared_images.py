@@ -30,7 +30,7 @@ from tests.support.waiting import eventually
 
 from .test_image_pull import pull
 
-pytestmark = pytest.mark.needs("root", "busybox")
+pytestmark = [pytest.mark.invariant, pytest.mark.needs("root", "busybox")]
 
 MB = 10**6
 SANDBOX = SandboxConfig(uid="uid", name="pod", namespace="ns", hostname="pod", ip="127.203.1.2")

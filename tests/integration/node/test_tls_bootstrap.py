@@ -104,7 +104,6 @@ async def until_ready(client: ObjectsClient, name: str) -> Node:
     return nodes[0]
 
 
-@pytest.mark.quick
 async def test_node_needs_the_bootstrap_token_only_to_join(
     no_nodes: Cluster, tmp_path: Path
 ) -> None:

@@ -132,6 +132,7 @@ def in_child(prefix: tuple[str, ...], directory: Path, *arguments: str):
     return json.loads(run(*command, env=env, timeout_s=240))
 
 
+@pytest.mark.core
 @pytest.mark.needs("root", "busybox", "libseccomp", "setpriv")
 @pytest.mark.timeout(600)
 def test_generated_programs_see_what_they_would_in_namespaces(public_path: Path) -> None:

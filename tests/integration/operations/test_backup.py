@@ -20,7 +20,7 @@ from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, 
 from tests.support.small_disk import small_disk
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
+pytestmark = [pytest.mark.invariant, pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 
 ENCRYPTION = "PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"
 CONFIG = f"""
@@ -120,6 +120,7 @@ def test_a_restore_that_fills_the_disk_blocks_startup_until_repeated(tmp_path):
         assert len(list(cluster.data_dir.glob("replaced.*/store-3/member.json"))) == 1
 
 
+@pytest.mark.core
 def test_recovery_preserves_pods_and_the_surviving_members_last_write(tmp_path):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
         cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")

@@ -19,7 +19,7 @@ from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, 
 from tests.support.local_etcd import local_etcd
 from tests.support.paths import ROOT
 
-pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("etcd")]
+pytestmark = [pytest.mark.invariant, pytest.mark.timeout(240), pytest.mark.needs("etcd")]
 
 
 @pytest.mark.parametrize("large", [3, pytest.param(60, marks=pytest.mark.long)])

@@ -23,7 +23,11 @@ from tests.support.rootless_user import NOBODY, rootless_user
 from tests.support.small_disk import small_disk
 from tests.support.waiting import POLL_MIN_S, until
 
-pytestmark = [pytest.mark.needs("kubectl", "busybox", "root"), pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.invariant,
+    pytest.mark.needs("kubectl", "busybox", "root"),
+    pytest.mark.timeout(300),
+]
 
 IMAGE = "localhost:1/writer:dev"
 LAYERS = (

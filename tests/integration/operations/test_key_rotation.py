@@ -24,7 +24,7 @@ from tests.support import token_user
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
+pytestmark = [pytest.mark.invariant, pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
 
 ADMIN = ("ca.crt", "admin.crt", "admin.key")
 TOKEN_SECRET = """

@@ -80,7 +80,6 @@ def test_printed_commands_work_in_a_directory_with_special_characters(
     assert f"--web.listen-address={source['url'].removeprefix('http://')}\n" in output
 
 
-@pytest.mark.quick
 def test_monitoring_token_can_only_read_metrics(
     small_cluster: LocalCluster, tmp_path: Path
 ) -> None:

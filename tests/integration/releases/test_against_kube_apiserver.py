@@ -6,7 +6,7 @@ from pybernetes.machinery import releases
 from tests.support import release_probes
 from tests.support.kube_apiserver import Reference
 
-pytestmark = pytest.mark.needs("kube-apiserver", "etcd")
+pytestmark = [pytest.mark.core, pytest.mark.needs("kube-apiserver", "etcd")]
 
 UNGATED_STATUS = {
     "core.v1.ContainerStatus.allocatedResources",

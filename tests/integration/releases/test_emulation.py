@@ -112,6 +112,7 @@ def test_without_ip_address_objects_cluster_ips_avoid_load_balancers_while_they_
     assert (sorted(outside), last >= 8) == ([2, 3, 4, 5, 6, 7], True)
 
 
+@pytest.mark.invariant
 def test_a_stored_object_keeps_a_feature_that_is_switched_off(start):
     session = start("--emulated-version=1.31", "--feature-gates=UserNamespacesSupport=true")
     assert session.post(PODS, pod("before", hostUsers=False))["spec"]["hostUsers"] is False
@@ -121,6 +122,7 @@ def test_a_stored_object_keeps_a_feature_that_is_switched_off(start):
     assert labelled["spec"]["hostUsers"] is False
 
 
+@pytest.mark.invariant
 def test_an_upgrade_serves_old_allocations_and_tolerates_what_was_valid(start):
     session = start("--emulated-version=1.31")
     rules = {"ingress": [{"from": [{"ipBlock": {"cidr": "10.0.0.1/24"}}]}]}

@@ -64,7 +64,6 @@ def rpc_error(call: object, request: object, metadata: Token = ()) -> tuple[grpc
     return raised.value.code(), str(raised.value.details())
 
 
-@pytest.mark.quick
 def test_etcdctl_is_limited_to_the_users_permissions(store: LocalStore) -> None:
     assert as_ann(store, "put", "a/2", "y") == "OK\n"
     assert as_ann(store, "get", "a/", "b", "--print-value-only") == "x\ny\n"

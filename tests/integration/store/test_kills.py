@@ -22,6 +22,8 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, Member, local_store
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.core
+
 WRITERS, WRITES = 6, 60
 TIMEOUT_S = 8.0
 UNKNOWN_OUTCOME_CODES = (

@@ -3,12 +3,15 @@
 from pathlib import Path
 
 import grpc
+import pytest
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.services.store.raft.journal import FIRST_INDEX
 from tests.support.local_store import LocalStore, Member, local_store
 from tests.support.waiting import until
+
+pytestmark = pytest.mark.core
 
 TIMEOUT_S = 30.0
 VALUE = b"v" * (256 << 10)

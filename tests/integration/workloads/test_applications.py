@@ -105,6 +105,7 @@ def test_two_alertmanagers_find_their_addresses_and_form_a_cluster(
     until(peers, sorted(f"{each['status']['podIP']}:9094" for each in pods))
 
 
+@pytest.mark.invariant
 @pytest.mark.needs("redis-server")
 def test_redis_with_volume_permissions_keeps_its_data(user: RootlessUser, pyb: Pyb) -> None:
     def redis(*command: str) -> str:

@@ -200,6 +200,7 @@ async def replace_apiserver(plane: ControlPlane, client: ObjectsClient) -> None:
     await client.list(Node)  # a write could go into the dead connection, and is not repeated
 
 
+@pytest.mark.invariant
 async def test_informers_survive_an_api_server_kill(
     plane: ControlPlane, client: ObjectsClient
 ) -> None:
@@ -216,6 +217,7 @@ async def test_informers_survive_an_api_server_kill(
     await run_with_informers(client, scenario)
 
 
+@pytest.mark.invariant
 async def test_scheduler_binds_and_reports_unschedulable_across_kills(
     plane: ControlPlane, client: ObjectsClient
 ) -> None:

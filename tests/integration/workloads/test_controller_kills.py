@@ -19,7 +19,7 @@ REPLICAS = {"Deployment": 2, "StatefulSet": 2, "ReplicationController": 2}
 COMPLETIONS = 3
 NODES = 2
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.invariant, pytest.mark.timeout(240)]
 
 
 @pytest.fixture

@@ -9,7 +9,12 @@ import pytest
 from tests.support.prepared_cluster import NEEDS, PreparedCluster, started, write_images
 from tests.support.rootless_user import rootless_user
 
-pytestmark = [pytest.mark.needs(*NEEDS), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.core,
+    pytest.mark.invariant,
+    pytest.mark.needs(*NEEDS),
+    pytest.mark.timeout(600),
+]
 
 COPIES = ("a", "b")
 ORDERS = 10_000

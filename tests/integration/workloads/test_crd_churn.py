@@ -3,8 +3,6 @@
 import gc
 from pathlib import Path
 
-import pytest
-
 from pybernetes.api.apiextensions_v1 import CustomResourceDefinition
 from pybernetes.api.core_v1 import ResourceQuota
 from pybernetes.client import connect
@@ -29,7 +27,6 @@ def watched_after_collection() -> list[str]:
     return watched()
 
 
-@pytest.mark.quick
 async def test_informers_of_deleted_crds_that_a_quota_counts_are_released(tmp_path: Path) -> None:
     template = ClusterSpec(tmp_path / "cluster", nodes=0, runtime="fake")
     async with running(template, tmp_path / "keys") as spec, connect(spec.kubeconfig) as client:

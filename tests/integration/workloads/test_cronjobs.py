@@ -43,7 +43,6 @@ def test_cronjob_creates_jobs_on_schedule(pyb: Pyb) -> None:
     assert jobs[0].metadata.owner_references[0].uid == scheduled.metadata.uid
 
 
-@pytest.mark.quick
 @pytest.mark.usefixtures("kubectl")
 def test_kubectl_creates_a_job_from_a_suspended_cronjob(pyb: Pyb) -> None:
     pyb.apply(cronjob("tick", suspend=True))

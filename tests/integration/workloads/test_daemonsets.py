@@ -47,7 +47,6 @@ def names(by_node: dict[str, Pod]) -> set[str]:
     return {pod.metadata.name for pod in by_node.values()}
 
 
-@pytest.mark.quick
 def test_every_node_gets_a_pod_and_lost_pods_are_replaced(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)

@@ -146,6 +146,7 @@ def test_pods_spread_over_both_nodes(guestbook: LocalCluster) -> None:
     assert {pod["spec"]["nodeName"] for pod in pods(guestbook)} == {"node-1", "node-2"}
 
 
+@pytest.mark.invariant
 @pytest.mark.quick
 def test_a_killed_process_is_restarted_and_only_requests_in_flight_fail(
     guestbook: LocalCluster,
@@ -177,6 +178,8 @@ def test_a_deleted_pod_is_replaced_and_no_request_fails(guestbook: LocalCluster)
     assert victim not in after
 
 
+@pytest.mark.core
+@pytest.mark.invariant
 def test_the_database_keeps_its_entries_when_its_pod_is_replaced(guestbook: LocalCluster) -> None:
     url = service_url(guestbook).replace("/whoami", "/entries")
     with urllib.request.urlopen(url, data=b"kept", timeout=10) as response:
@@ -189,6 +192,7 @@ def test_the_database_keeps_its_entries_when_its_pod_is_replaced(guestbook: Loca
     assert "kept" in json.loads(get(url))
 
 
+@pytest.mark.core
 def test_a_new_version_rolls_out_with_no_failed_request(guestbook: LocalCluster) -> None:
     old = served_version(guestbook)
     with Traffic(service_url(guestbook)) as traffic, through_ingress(guestbook) as routed:
@@ -322,6 +326,7 @@ def store_leader(cluster: LocalCluster) -> str:
     raise AssertionError(f"no leader among {output}")
 
 
+@pytest.mark.invariant
 @on_one_runtime
 @pytest.mark.parametrize("victims", ["store apiserver scheduler controller", "proxy"])
 def test_writes_and_rollouts_survive_component_kills(guestbook: LocalCluster, victims: str) -> None:

@@ -103,7 +103,6 @@ def _config(spec: ClusterSpec) -> Config:
     )
 
 
-@pytest.mark.quick
 @pytest.mark.usefixtures("fast_autoscalers")
 async def test_hpa_scales_up_under_load_and_down_when_idle(
     cluster: Cluster, tmp_path: Path

@@ -41,7 +41,7 @@ def conditions(current_job: Job) -> list[tuple[str, str, str]]:
     return [(each.type, each.reason, each.message) for each in current_job.status.conditions]
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_a_job_completes(pyb: Pyb) -> None:
     pyb.apply(job("sums", "echo $((6 * 7))", completions=3, parallelism=2))
     done = pyb.wait(Job, "sums", "Complete")

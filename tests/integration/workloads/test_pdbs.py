@@ -59,7 +59,6 @@ def evict(pyb: Pyb, name: str, body_name: str = "") -> None:
     pyb.cluster.run(post_eviction())
 
 
-@pytest.mark.quick
 def test_min_available_blocks_eviction_until_a_second_pod_is_ready(pyb: Pyb) -> None:
     assert deploy(pyb, 1, {"minAvailable": 1}).status.disruptions_allowed == 0
     [only] = pyb.list(Pod)

@@ -13,6 +13,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.invariant
+
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
@@ -65,7 +67,7 @@ def test_released_pv_is_not_rebound_until_its_claim_ref_is_cleared(pyb: Pyb) -> 
     pyb.kubectl("delete", "pvc/second", f"pv/{name}")
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_pvc_gets_the_default_class_and_waits_for_first_consumer(pyb: Pyb) -> None:
     pyb.apply(claim("data"))
     pvc = pyb.get(PersistentVolumeClaim, "data")

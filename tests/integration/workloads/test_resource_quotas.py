@@ -11,8 +11,6 @@ from pybernetes.api.core_v1 import ConfigMap, Pod, ResourceQuota
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.pytest import Cluster, Clusters, Pyb
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:

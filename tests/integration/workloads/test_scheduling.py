@@ -51,7 +51,7 @@ def node_names(pyb: Pyb, app: str) -> list[str]:
     return sorted(each.spec.node_name for each in pyb.list(Pod, f"app={app}"))
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_pod_affinity_and_anti_affinity_are_honored(pyb: Pyb) -> None:
     anti_affinity = affinity_to("db", "podAntiAffinity")
     pyb.apply(*(pod(f"db-{number}", "db", affinity=anti_affinity) for number in range(4)))
@@ -74,7 +74,7 @@ def test_topology_spread_constraint_spreads_pods_evenly(pyb: Pyb) -> None:
     assert node_names(pyb, "web") == [f"node-{number}" for number in (1, 1, 2, 2, 3, 3)]
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_higher_priority_pod_preempts_a_lower_priority_pod(pyb: Pyb) -> None:
     allocatable_cpu = {
         node.metadata.name: node.status.allocatable["cpu"] for node in pyb.list(Node)

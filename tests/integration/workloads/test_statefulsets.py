@@ -82,7 +82,6 @@ def test_kubectl_rollout_undo_orphan_adoption_and_scale(fake_pyb: Pyb) -> None:
     assert fake_pyb.get(StatefulSet, "db").status.replicas == 0
 
 
-@pytest.mark.quick
 def test_pod_rejected_by_its_node_is_recreated_until_it_runs(fake_pyb: Pyb) -> None:
     """As in the conformance suite: two pods need the same hostPort on the node in their
     nodeName.
@@ -138,6 +137,7 @@ while :; do sleep 0.1; done
 """A script that records whether another pod with its name is still running, and exits slowly."""
 
 
+@pytest.mark.invariant
 def test_statefulset_ordinals_stay_unique_across_controller_kills(
     pyb: Pyb, pyb_cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -44,7 +44,6 @@ def taint(pyb: Pyb, change: str) -> None:
     pyb.kubectl("taint", "node", "node-1", change)
 
 
-@pytest.mark.quick
 def test_no_execute_taint_evicts_pods_without_a_toleration(pyb: Pyb) -> None:
     pyb.apply(pod("stays", toleration()), pod("goes"), pod("lingers", toleration(1)))
     pyb.settle()

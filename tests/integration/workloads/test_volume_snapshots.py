@@ -13,6 +13,8 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.volume_snapshots import GROUP, claim, crds, pod, snapshot, tree
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.invariant
+
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:

@@ -1,1 +1,1 @@
-"""The pytest plugins that order, time and rerun this repository's tests."""
+"""The pytest plugins that select, order, time and rerun this repository's tests."""

@@ -47,7 +47,9 @@ def test_core(): ...
 @pytest.mark.long
 def test_long(): ...
 
-def test_quick(): ...
+@pytest.mark.sampled
+@pytest.mark.parametrize("case", "ab")
+def test_sampled(case): ...
 """
 NAMESPACES = """
 import os, pathlib, pytest, socket
@@ -72,7 +74,7 @@ def test_on_host():
 
 def run_suite(directory, source, *flags):
     shutil.copy(ROOT / "tests" / "conftest.py", directory)
-    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n long\n core\n needs\n")
+    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n long\n core\n sampled\n needs\n")
     (directory / "test_it.py").write_text(source)
     command = [sys.executable, "-m", "pytest", "-q", "--rerun-alone", *flags]
     return subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
@@ -162,10 +164,17 @@ def test_a_test_that_hangs_on_uvloop_times_out_and_fails_its_rerun(tmp_path):
 
 
 @pytest.mark.long
-def test_the_core_runs_beside_any_shard(tmp_path):
-    flags = ("--collect-only", "-m", "long", "--with-core")
-    outputs = (run_suite(tmp_path, TIERS, *flags, f"--shard={n}/2").stdout for n in (1, 2))
-    assert [re.findall(r"::test_(\w+)", each) for each in outputs] == [["core", "long"], ["core"]]
+@pytest.mark.parametrize(
+    ("flags", "tests"),
+    [
+        (("-m", "not long and not hosts"), ["sampled[a]"]),
+        (("-m", "long", "--with-core", "--shard=1/2"), ["core", "sampled[b]", "long"]),
+        (("-m", "long", "--with-core", "--shard=2/2"), ["core", "sampled[b]"]),
+    ],
+)
+def test_each_test_is_in_one_tier_and_the_core_runs_beside_any_shard(tmp_path, flags, tests):
+    output = run_suite(tmp_path, TIERS, "--collect-only", *flags).stdout
+    assert re.findall(r"::test_(\S+)", output) == tests
 
 
 @pytest.mark.long

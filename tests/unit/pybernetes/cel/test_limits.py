@@ -46,6 +46,7 @@ def test_pathological_expressions_finish_quickly(text: str, outcome: str) -> Non
     assert outcome in attempt(text, x={})
 
 
+@pytest.mark.core
 def test_deep_comparison_and_list_concatenation_count_toward_the_cost() -> None:
     deep = [[list(range(100_000))]]
     assert "cost limit exceeded" in attempt("m.all(x, a == b)", m=[0] * 100_000, a=deep, b=deep)

@@ -10,6 +10,7 @@ CERTIFICATES = "import pybernetes.cluster.pki.issuer, pybernetes.cluster.kubecon
 SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(programs.MODULES)"
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("code", "unwanted"),
     [

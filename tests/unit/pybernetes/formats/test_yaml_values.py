@@ -23,6 +23,7 @@ JSON: st.SearchStrategy[Any] = st.recursive(
 )
 
 
+@pytest.mark.core
 @given(JSON)
 def test_json_input_parses_as_yaml(value: Any) -> None:
     assert load(json.dumps(value, ensure_ascii=False).encode()) == value

@@ -66,6 +66,7 @@ def test_v2_document_round_trips() -> None:
     assert tree(parsed(V2, "v2")) == V2
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", sorted(openapi.documents(LOADED)))
 def test_v3_document_round_trips_except_object_defaults(name: str) -> None:
     document = openapi.documents(LOADED)[name]()

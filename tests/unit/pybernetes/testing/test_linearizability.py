@@ -2,6 +2,7 @@
 
 from math import inf
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -168,12 +169,14 @@ def histories(draw: st.DrawFn) -> list[Step]:
     return history
 
 
+@pytest.mark.core
 @given(histories())
 @settings(max_examples=300, deadline=None)
 def test_every_linearizable_history_passes(history: list[Step]) -> None:
     assert check(history, Register()).verdict is Verdict.LINEARIZABLE
 
 
+@pytest.mark.core
 @given(histories(), st.integers(0, 30))
 @settings(max_examples=300, deadline=None)
 def test_a_read_of_a_value_never_written_always_fails(history: list[Step], at: int) -> None:
@@ -181,6 +184,7 @@ def test_a_read_of_a_value_never_written_always_fails(history: list[Step], at: i
     assert check([*history, phantom], Register()).verdict is Verdict.VIOLATION
 
 
+@pytest.mark.core
 @given(histories())
 @settings(max_examples=300, deadline=None)
 def test_a_read_of_an_overwritten_value_always_fails(

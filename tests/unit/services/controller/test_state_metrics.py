@@ -102,6 +102,7 @@ def add_large_nodes(fake: FakeObjects) -> None:
         fake.put(Node, {"metadata": metadata, "spec": {"taints": taints}})
 
 
+@pytest.mark.core
 async def test_stalled_clients_are_limited_and_do_not_block_health_checks(
     fake: FakeObjects,
 ) -> None:

@@ -65,6 +65,7 @@ def generate(rng, type_info, field=""):
     return rng.choice(VALUES.get(field, NAMES))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 def test_the_diagnosis_never_raises(seed):
     rng = random.Random(seed)

@@ -282,6 +282,7 @@ def many_schemas() -> bytes:
     return message
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("group", "name", "make"),
     [
@@ -298,6 +299,7 @@ def test_values_in_protobuf_are_counted_before_decoding(group: str, name: str, m
         protobuf.decode(body, type_)
 
 
+@pytest.mark.core
 def test_a_large_protobuf_body_within_the_limit_is_read() -> None:
     container = {"name": "c", "args": ["a"], "resources": {"limits": {"cpu": "1"}}}
     spec = {"containers": [container] * 20_000}

@@ -77,6 +77,7 @@ def test_header_can_be_decoded_alone() -> None:
     chunks.close()  # type: ignore[attr-defined]
 
 
+@pytest.mark.core
 def test_many_leases_and_large_records_round_trip() -> None:
     state = State()
     for number in range(30):

@@ -91,6 +91,7 @@ def change(world: World, leader: Member) -> None:
         leader.change(Change(kind, rng.choice(members).id))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("members", [3, 5])
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 12))]
@@ -104,6 +105,7 @@ def test_committed_entries_survive_faults(seed: int, members: int) -> None:
     assert len(world.committed) > 5
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("members", [1, 3, 5])
 @pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 12), marks=pytest.mark.long)])
 def test_committed_entries_survive_membership_changes(members: int, seeds: range) -> None:

@@ -125,6 +125,7 @@ def test_evaluation_error_fails_the_rule() -> None:
     ]
 
 
+@pytest.mark.core
 def test_rule_and_total_runtime_costs_are_limited() -> None:
     rule = {"rule": "self.items.all(x, self.items.all(y, x + y >= 0))", "message": "positive"}
     schema = _schema(rule, rule, items={"type": "array", "items": _INT})

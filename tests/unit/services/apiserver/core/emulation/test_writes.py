@@ -30,6 +30,7 @@ def test_the_table_names_only_what_exists():
     assert {key for key in keys if f" {key}" not in header} == set()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("minor", range(OLDEST, LATEST))
 def test_any_object_is_checked_and_loses_only_what_the_stored_one_does_not_use(minor):
     release, random = Release(minor), Random(minor)

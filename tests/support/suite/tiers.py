@@ -1,0 +1,46 @@
+"""Adds the markers that follow from a test's directory, and from its other markers.
+
+A test is quick unless it is `long`. Of the long tests, CI runs the `core` for every change.
+"""
+
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parents[2]
+LONG_BY_DEFAULT = ("integration", "robustness")
+INVARIANTS = ("integration/store", "property", "robustness", "simulation")
+
+_sampled: set[str] = set()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.get_closest_marker("sampled"):
+        function = item.nodeid.partition("[")[0]
+        if function in _sampled and not item.get_closest_marker("long"):
+            item.add_marker(pytest.mark.core)
+        _sampled.add(function)
+    is_long = _is_in(item.path, LONG_BY_DEFAULT) and not item.get_closest_marker("quick")
+    if is_long or _has_only_long_tests(item.path) or item.get_closest_marker("core"):
+        item.add_marker(pytest.mark.long)
+    if _is_in(item.path, INVARIANTS):
+        item.add_marker(pytest.mark.invariant)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Spare each worker of a quick run the imports of the long tests."""
+    is_quick_run = config.option.markexpr.startswith("not long and")
+    if is_quick_run and collection_path.suffix == ".py" and _has_only_long_tests(collection_path):
+        return True
+    return None
+
+
+@cache
+def _is_in(path: Path, directories: tuple[str, ...]) -> bool:
+    return any(path.is_relative_to(TESTS / each) for each in directories)
+
+
+@cache
+def _has_only_long_tests(file: Path) -> bool:
+    return _is_in(file, LONG_BY_DEFAULT) and b"mark.quick" not in file.read_bytes()
