@@ -20,7 +20,7 @@ import msgspec
 
 from pybernetes.services.nodeagent.core.images.manifests import Blob, ImageError
 from pybernetes.services.nodeagent.host import privileges, trees, user_namespace
-from pybernetes.services.nodeagent.images import layers
+from pybernetes.services.nodeagent.images import layer_store, layers
 from pybernetes.services.nodeagent.images.store import OWNERS, Store, StoredImage, has_owners
 from pybernetes.services.nodeagent.images.unpack import OPAQUE, OVERLAY_XATTRS, WHITEOUT, XATTR
 
@@ -64,8 +64,9 @@ class Image(msgspec.Struct, frozen=True):
 
 
 def pack(data_dir: Path) -> None:
-    """Pack the images that have a name."""
+    """Pack the images that have a name. Raises OSError if one is lost that cannot be pulled."""
     store, packed, images = Store(data_dir / "images"), dict[str, Layer](), []
+    loaded = _loaded(store)
     for entry in store.images():
         image = entry.image
         found = {name: each for name in entry.names if (each := store.find(name))}
@@ -79,7 +80,18 @@ def pack(data_dir: Path) -> None:
         stack = [packed[name] for name in reversed(image.layers)]
         is_owned = IS_HOST_ROOT or has_owners(image.layers[0])
         images.append(Image(image.id, image.size_bytes, {**image.document}, names, stack, is_owned))
+    if lost := (loaded & _loaded(store)).difference(*(each.names for each in images)):
+        raise OSError(
+            f"the layers of {', '.join(sorted(lost))} were deleted or replaced; `pybernetes load`"
+            " restores an image, and `pybernetes images prune` forgets it"
+        )
     parts.emit_values(INDEX, images)
+
+
+def _loaded(store: Store) -> set[str]:
+    return {
+        each["name"] for each in layer_store.records(store.path / "names") if not each.get("digest")
+    }
 
 
 def _pack_layer(directory: Path, number: int) -> Layer:

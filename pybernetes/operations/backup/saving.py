@@ -22,6 +22,7 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 from pybernetes.services.nodeagent.uninterrupted import in_thread
+from pybernetes.services.nodeagent.volumes import provisioned
 from pybernetes.services.store.backup.offline import Replayed, replay
 from pybernetes.services.store.core.state import State
 from pybernetes.services.store.storage.directory import WrongDirectory
@@ -89,6 +90,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         async with nullcontext(0) if is_down else frozen(spec) as paused:
             started_s = time.monotonic()  # it may have waited for another save
             await _copy_keys(spec, content, state)
+            _require_directories(spec, content.kept)
             with closing(parts.packed("volumes", spec.data_dir)) as frames:
                 while frame := await in_thread(next, frames, None):  # the nodes' calls stay alive
                     content.add_frame("volumes", *frame)
@@ -108,6 +110,15 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
             content.add_images(engine_images.packed(spec, runtime, content.images))
         saved = content.finish(target.url(name))
     return replace(saved, paused=paused, paused_s=paused_s, unsaved=unsaved)
+
+
+def _require_directories(spec: ClusterSpec, keys: Iterable[KeyValue]) -> None:
+    """Raise ClusterError if a PV has lost its directory, since a copy would start it empty."""
+    live = {each.key for each in keys if b'"deletionTimestamp"' not in each.value}
+    for marker in spec.data_dir.glob(f"nodes/*/{provisioned.USED}/*"):
+        path = provisioned.root_of(marker.parents[1]) / marker.name
+        if f"/registry/persistentvolumes/{path.name}".encode() in live and not path.exists():
+            raise ClusterError(f"the PV directory {path} is missing; restore it, or delete its PVC")
 
 
 def is_down(spec: ClusterSpec) -> bool:
