@@ -149,11 +149,8 @@ class History:
             cluster.purge()
         is_traced = self._mode == "traced" or (self._mode == "root" and self._rng.random() < 0.5)
         model = replace(deepcopy(self._saved), is_up=True, is_unregistered=False)
-        if self._user.has_engine:  # it keeps the images, and an engine's tags are shared
+        if self._user.has_engine:  # a copy moves none of its tags
             model.images = dict(self._all[0][1].images)
-            restored = {tag: self._saved.images[tag] for tag in model.volumes}
-            for each in (model, self._all[0][1]):
-                each.images |= restored
         self._create(model, f"--from={self._archive}", is_traced=is_traced)
         self._check_pods()
 

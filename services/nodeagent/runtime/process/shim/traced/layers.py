@@ -34,7 +34,8 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
             elif source.is_symlink():
                 os.symlink(os.readlink(source), path)
             elif stat.S_ISFIFO(mode := source.stat().st_mode):
-                os.mkfifo(path, stat.S_IMODE(mode))
+                os.mkfifo(path)
+                os.chmod(path, stat.S_IMODE(mode))  # regardless of the umask
             elif stat.S_ISREG(mode):
                 if not mode & stat.S_IRUSR:  # such as /etc/shadow, which its root must read
                     os.chmod(source, stat.S_IMODE(mode) | stat.S_IRUSR)
