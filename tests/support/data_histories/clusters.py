@@ -54,7 +54,8 @@ def user_of(mode: str, stack: ExitStack) -> User:
     flags = [f"--runtime={runtime}", "--images=always"]
     if mode == "cri":
         flags.append(f"--cri-socket={stack.enter_context(local_containerd(home / 'cri'))}")
-    prefix = ("env", f"XDG_DATA_HOME={home}/.local/share", "PYBERNETES_IMAGE_STORE=")
+    prefix = ("env", f"XDG_DATA_HOME={home}/.local/share", f"PYBERNETES_DATA_DIR={home}/data")
+    prefix = (*prefix, "PYBERNETES_IMAGE_STORE=")
     root = User(home, prefix, flags, has_engine=mode != "root")
     if mode == "docker":
         stack.callback(attempt, "docker", "rmi", *map(root.image, TAGS))

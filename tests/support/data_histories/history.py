@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
+from itertools import count
 from pathlib import Path
 from random import Random
 
@@ -68,7 +69,8 @@ class History:
         self.log: list[str] = []
         self._mode, self._rng, self._stack = mode, rng, stack
         self._user = user_of(mode, stack)
-        self._names = (self._user.home / f"cluster-{number}" for number in range(1000))
+        named = self._user.home / "data/clusters"  # a new cluster avoids the networks of those
+        self._names = (named / f"cluster-{number}" for number in count())
         self._all: list[tuple[Cluster, Model]] = []
         self._archive = self._user.home / "saved.tar"
         self._saved: Model | None = None
