@@ -5,7 +5,6 @@ and pod records would lead a copy to the processes of the original.
 """
 
 import json
-import os
 import shlex
 from contextlib import suppress
 from pathlib import Path
@@ -18,7 +17,9 @@ class DisplacedError(ClusterError):
     """A data directory cannot be used in its new place."""
 
     def __init__(self, directory: Path, recorded: Path, cause: str) -> None:
-        self.is_copy = os.path.exists(recorded / "cluster.json") and not _is_locked(directory)
+        self.is_copy = _have_one_ca(directory, recorded) and not run_dir.locked_by(
+            directory / "run"
+        )
         new, old = shlex.quote(str(directory)), shlex.quote(str(recorded))
         if self.is_copy:
             super().__init__(
@@ -56,5 +57,8 @@ def is_recorded(directory: Path) -> bool:
     )
 
 
-def _is_locked(directory: Path) -> bool:
-    return run_dir.locked_by(directory / "run") is not None
+def _have_one_ca(first: Path, second: Path) -> bool:
+    """Tell an original from a new cluster in the place of a moved one."""
+    with suppress(OSError):
+        return len({(each / "pki/ca.crt").read_bytes() for each in (first, second)}) == 1
+    return False

@@ -200,7 +200,7 @@ class PodVolumes:
         except (ConfigError, OSError) as error:
             raise setup_error(label(content), error) from error
         if is_new and (volume.metadata.creation_timestamp or self._started) < self._started:
-            text = f'Volume "{content.volume}" starts empty: this node has never had its directory'
+            text = f'Volume "{label(content)}" starts empty: this node has never had its directory'
             self._recorder.event(pod, "Warning", "EmptyVolume", text)  # as after a restore
         return content
 

@@ -45,7 +45,10 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
     elif has_old and not path.samefile(recorded):
         is_original = any((each / "cluster.json").exists() for each in recorded.parents[3:4])
         if not is_original and os.listdir(recorded):  # older releases created it again after a move
-            raise ConfigError(f"it has data in both {path} and {recorded}; keep only the first")
+            raise ConfigError(
+                f"it has data in both {path} and {recorded}; put the files that you need into the"
+                " first, and remove the second"
+            )
     return path
 
 

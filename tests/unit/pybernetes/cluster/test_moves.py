@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
@@ -14,8 +15,9 @@ TIES = ["run/store-1.pid", "nodes/node-1/docker/uid", "nodes/node-2/cri/uid"]
 
 def tied(directory: Path, file: str) -> Path:
     save(ClusterSpec(directory))
-    (directory / file).parent.mkdir(parents=True)
-    (directory / file).touch()
+    for each in (directory / file, directory / "pki/ca.crt"):
+        each.parent.mkdir(parents=True)
+        each.write_text(uuid4().hex)
     return directory
 
 
@@ -35,6 +37,13 @@ def test_a_directory_with_processes_or_containers_keeps_its_path(tmp_path: Path,
         load(new := old.rename(tmp_path / "b"))
     old.symlink_to(new)
     assert load(new) == ClusterSpec(old)
+
+
+def test_a_new_cluster_at_the_old_place_is_not_taken_for_the_original(tmp_path: Path) -> None:
+    moved = tied(tmp_path / "a", TIES[0]).rename(tmp_path / "b")
+    tied(tmp_path / "a", TIES[0])
+    with pytest.raises(DisplacedError, match="was moved from"):
+        load(moved)
 
 
 def test_the_directory_of_a_cluster_in_docker_can_be_moved_but_not_copied(tmp_path: Path) -> None:
