@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from . import run_dir
-from .spec import ClusterError
+from .errors import ClusterError
 
 
 class DisplacedError(ClusterError):

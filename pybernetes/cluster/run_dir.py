@@ -15,7 +15,7 @@ from pathlib import Path
 
 from pybernetes.linux.pids import command_lines, exit_descriptor, start_time
 
-from .spec import ClusterError
+from .errors import ClusterError
 
 SUPERVISE = "pybernetes supervise --data-dir "
 """The prefix of a supervisor's command line; its data directory follows."""

@@ -13,6 +13,8 @@ from pybernetes.linux.files import replace_file
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
+from .errors import ClusterError as ClusterError
+
 FORMAT = 1
 """Version of cluster.json."""
 FORMAT_WITHOUT_OWN_STORE = 2
@@ -58,10 +60,6 @@ CHANGEABLE = (
     *("controllers", "apiserver_workers", "docker_login", *RELEASE),
 )
 """The fields that `up` may change later; while it is up, only `nodes`, their size and backups."""
-
-
-class ClusterError(Exception):
-    """A cluster operation failed; the message gives the reason and the remedy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -386,7 +384,7 @@ def load(data_dir: Path) -> ClusterSpec | None:
         types: Any = {each.name: each.type for each in fields(ClusterSpec)}
         if format_version in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
             if (recorded := Path(content.get("data_dir", data_dir))) != data_dir:
-                from .moves import locate  # it imports this module
+                from .moves import locate  # rarely needed
 
                 data_dir = locate(data_dir, recorded)
                 old, new = (json.dumps(f"{each}/")[:-1] for each in (recorded, data_dir))

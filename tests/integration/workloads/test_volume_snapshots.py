@@ -113,7 +113,7 @@ def test_snapshot_whose_directory_is_lost_does_not_restore_as_an_empty_volume(py
     pyb.apply(snapshot("backup"))
     shutil.rmtree(stored(pyb, ready(pyb, "backup")["status"]["snapshotHandle"]))
     pyb.apply(claim("restored", restore="backup"))
-    warned(pyb, 'on node "node-2": its directory no longer exists')
+    warned(pyb, "is missing; restore it")
     pyb.delete("volumesnapshot", "backup")
     warned(pyb, "The snapshot is needed to restore PVC restored")
     assert pyb.get(PersistentVolumeClaim, "restored").status.phase == "Pending"
