@@ -16,7 +16,7 @@ from pybernetes.client.settle import Components, components
 from pybernetes.cluster import plan, run_dir
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.tls import TlsFiles
-from pybernetes.operations import faults
+from pybernetes.operations import activity, faults
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.pytest.clusters import DEFAULT_RUNTIME
 from pybernetes.testing.ports import free_port
@@ -203,9 +203,17 @@ def attempt(
     timeout_s: float = COMMAND_TIMEOUT_S,
     prefix: Sequence[str] = (),
 ) -> "subprocess.CompletedProcess[str]":
-    """Run a command, and capture its output. For `prefix`, see `forked.model`."""
-    if not forked.can_run(command[0], env):
-        return subprocess.run(
+    """Run a command, and capture its output. For `prefix`, see `forked.model`.
+
+    Progress reports are left out, because they depend on the machine's load.
+    """
+    if forked.can_run(command[0], env):
+        with forked.model(prefix, env) as (like, variables):
+            result = forked.run(
+                command[1:], stdin=stdin, env=variables, timeout_s=timeout_s, like=like
+            )
+    else:
+        result = subprocess.run(
             (*prefix, *command),
             input=stdin,
             capture_output=True,
@@ -214,8 +222,8 @@ def attempt(
             timeout=timeout_s,
             check=False,
         )
-    with forked.model(prefix, env) as (like, variables):
-        return forked.run(command[1:], stdin=stdin, env=variables, timeout_s=timeout_s, like=like)
+    result.stderr = activity.REPORT.sub("", result.stderr)
+    return result
 
 
 def run(*command: str | Path, **options: Any) -> str:

@@ -145,16 +145,16 @@ class LayerStore:
         """
         seal, found = self.seal(layer), None
         if os.fstat(descriptor).st_uid != os.geteuid():  # root must change nothing for another user
-            return seal is None or seal.digest == seals.compute(descriptor).digest
+            return seal is None or seal.matches(seals.compute(descriptor))
         try:
             with suppress(FileNotFoundError):  # it is being deleted
                 found = seals.compute(descriptor, mirror=not _is_final(seal))
         except PermissionError:  # only the user namespace that can use its files can list them
             return True
-        if seal and found and seal.digest == found.digest and not found.is_mirrored:
+        if seal and found and seal.matches(found) and not found.is_mirrored:
             return True
         self.open()
-        is_intact = found and (seal.digest == found.digest if seal else _is_from_0_3(layer))
+        is_intact = found and (seal.matches(found) if seal else _is_from_0_3(layer))
         with self.exclusive():
             if not folders.is_same(self.layer(layer), descriptor):
                 return False

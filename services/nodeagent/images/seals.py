@@ -15,6 +15,8 @@ from ..host.folders import DIRECTORY_FLAGS
 
 OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
 """Root's overlays read the first; other overlays and the tracer read the second."""
+OPAQUE = "user.overlay.opaque"
+"""A copy without xattrs loses it, and the files that the image has deleted would come back."""
 LISTABLE = stat.S_IRUSR | stat.S_IXUSR
 
 
@@ -25,6 +27,12 @@ class Seal(NamedTuple):
     entries: int
     is_mirrored: bool
     """Whether its opaque directories and whiteouts are marked with both OVERLAY_XATTRS."""
+    opaque: int
+    """The number of its directories that have OPAQUE, which only `mirror` may raise."""
+
+    def matches(self, found: "Seal") -> bool:
+        """Return whether a layer is still as it was sealed."""
+        return found.digest == self.digest and found.opaque >= self.opaque
 
 
 def compute(layer: int, *, mirror: bool = False) -> Seal:
@@ -32,18 +40,20 @@ def compute(layer: int, *, mirror: bool = False) -> Seal:
 
     `mirror` needs CAP_SYS_ADMIN.
     """
-    entries = []
+    entries, opaque = [], 0
     for path, directory, files in _walk(layer):
         if mirror and _mirror(directory, "opaque") == b"x":  # it has xattr whiteouts
             for name in (name for name, each in files if stat.S_ISREG(each.st_mode)):
                 _mirror(f"/proc/self/fd/{directory}/{name}", "whiteout")
+        if OPAQUE in _xattrs(directory):
+            opaque += 1
         for name, each in files:
             has_data = stat.S_ISREG(each.st_mode) and each.st_size
             data = f"{each.st_size} {each.st_mtime_ns // 10**9}" if has_data else ""
             # the tracer makes files readable for their owner
             entries.append(f"{path}/{name}\0{each.st_mode | stat.S_IRUSR} {data}\0")
     digest = hashlib.sha256(os.fsencode("".join(sorted(entries)))).hexdigest()
-    return Seal(digest, len(entries), mirror)
+    return Seal(digest, len(entries), mirror, opaque)
 
 
 def _walk(top: int) -> Iterator[tuple[str, int, list[tuple[str, os.stat_result]]]]:
@@ -69,13 +79,23 @@ def _walk(top: int) -> Iterator[tuple[str, int, list[tuple[str, os.stat_result]]
 
 def _mirror(file: int | str, name: str) -> bytes:
     """Give a file both variants of an overlay xattr if it has one; return the value."""
+    present = _xattrs(file)
+    for source, target in (OVERLAY_XATTRS, OVERLAY_XATTRS[::-1]):
+        if source + name in present:
+            value = os.getxattr(file, source + name)
+            try:
+                os.setxattr(file, target + name, value)
+            except OSError as error:
+                if error.errno != errno.ENOTSUP:  # as for `user` xattrs on an older tmpfs
+                    raise
+            return value
+    return b""
+
+
+def _xattrs(file: int | str) -> list[str]:
     try:
-        present = os.listxattr(file)
-        for source, target in (OVERLAY_XATTRS, OVERLAY_XATTRS[::-1]):
-            if source + name in present:
-                os.setxattr(file, target + name, value := os.getxattr(file, source + name))
-                return value
+        return os.listxattr(file)
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
-    return b""
+        return []

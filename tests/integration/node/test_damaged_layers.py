@@ -28,7 +28,7 @@ from tests.support.waiting import eventually
 
 from .test_image_pull import pull
 
-pytestmark = pytest.mark.needs("root")
+pytestmark = [pytest.mark.invariant, pytest.mark.needs("root")]
 
 NAME = "docker.io/library/app:1"
 MAIN = ContainerConfig(name="main", attempt=0, image="app:1", pull_policy="Never")
@@ -104,6 +104,7 @@ DAMAGE: dict[str, Callable[[Path], object]] = {
 }
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("is_old", [False, True])
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_load_repairs_a_damaged_layer_that_is_in_use(
@@ -131,6 +132,17 @@ async def test_no_container_starts_on_a_damaged_layer(tmp_path: Path, damage: st
     assert ("ImageDamaged" in events) == (damage != "half-deleted store")
 
 
+@pytest.mark.parametrize("is_traced", [False, True])
+def test_a_layer_that_has_lost_its_xattrs_is_unpacked_again(
+    tmp_path: Path, is_traced: bool
+) -> None:
+    opaque = layers_of(loaded(tmp_path / "one", is_traced=is_traced))[0] / "etc"
+    for name in os.listxattr(opaque):
+        os.removexattr(opaque, name)
+    assemble([*map(str, layers_of(loaded(tmp_path / "two", is_traced=is_traced)))], str(tmp_path))
+    assert files_in(tmp_path / "root") == FILES
+
+
 async def test_a_large_image_is_checked_after_the_start(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -154,6 +166,7 @@ async def test_a_pull_repairs_the_damaged_layer_only(tmp_path: Path) -> None:
     assert (in_overlay([top, base], tmp_path / "root"), top.stat().st_ino) == (FILES, inode)
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("is_traced", [False, True])
 async def test_layers_of_0_3_0_are_kept_for_both_runtimes_and_then_protected(
     tmp_path: Path, is_traced: bool

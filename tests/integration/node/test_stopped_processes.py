@@ -14,6 +14,8 @@ from pybernetes.services.nodeagent.host import processes
 from tests.support.gvisor import in_gvisor
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.invariant
+
 WRITERS = ("thread-1", "thread-2", "spawned", "daemon")
 PROGRAM = """
 import ctypes, os, subprocess, sys, threading, time

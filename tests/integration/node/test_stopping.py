@@ -17,7 +17,11 @@ from tests.support.rootless_user import rootless_user
 from tests.support.traces import interfaces, traces
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.needs("kubectl", "busybox", "root"), pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.invariant,
+    pytest.mark.needs("kubectl", "busybox", "root"),
+    pytest.mark.timeout(300),
+]
 
 IMAGE = "localhost:1/leaver:dev"
 SERVER = """

@@ -13,7 +13,11 @@ from tests.support.waiting import until
 
 from .test_copies import Cluster
 
-pytestmark = [pytest.mark.needs("kubectl", "busybox", "root"), pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.invariant,
+    pytest.mark.needs("kubectl", "busybox", "root"),
+    pytest.mark.timeout(300),
+]
 
 
 def copied(stack: ExitStack, original: Cluster, directory: Path) -> Cluster:

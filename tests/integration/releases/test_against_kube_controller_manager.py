@@ -5,7 +5,7 @@ import pytest
 from tests.support.differential import histories
 from tests.support.differential.__main__ import run
 
-pytestmark = pytest.mark.needs("kube-controller-manager", "etcd")
+pytestmark = [pytest.mark.invariant, pytest.mark.needs("kube-controller-manager", "etcd")]
 
 SEEDS = (0, 1, *range(3, 12), 14)
 """One of each theme. None waits for PodGC's quarantine or a Job's long backoff."""
