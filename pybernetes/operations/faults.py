@@ -17,6 +17,8 @@ from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import allocate
 
+from . import activity
+
 SUPERVISOR = "supervisor"
 PYBERNETES = (sys.executable, "-m", "pybernetes")
 DISK_BYTES_MAX = 8 * 2**30
@@ -103,6 +105,7 @@ def run(
         finally:
             process.kill()  # if this thread was interrupted
     if process.returncode != 0:
+        errors = activity.REPORT.sub("", errors)
         ending = f"`pybernetes {arguments[0]}` failed: {forks.describe_exit(process.returncode)}"
         is_explained = process.returncode > 0 and errors.strip()
         raise ClusterError(errors.strip() if is_explained else f"{errors}{ending}")

@@ -12,6 +12,7 @@ import yaml
 from pybernetes.api.core_v1 import Service
 from pybernetes.client.connect import connect
 from pybernetes.cluster.spec import load
+from pybernetes.operations import activity
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, Lines, LocalCluster, run
@@ -69,7 +70,7 @@ class User:
         result = subprocess.run(
             command, input=stdin, cwd=self.home, env=self.env, capture_output=True, text=True
         )
-        return result.returncode, result.stdout, result.stderr
+        return result.returncode, result.stdout, activity.REPORT.sub("", result.stderr)
 
     def kubectl(self, arguments: str, *more: str) -> str:
         return run("kubectl", *arguments.split(), *more, env=self.env)

@@ -11,6 +11,7 @@ import pytest
 
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
 from pybernetes.machinery import quantity
+from pybernetes.operations import activity
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, find
 from tests.support.document_steps import steps
@@ -120,7 +121,7 @@ def test_documented_example_refuses_to_shrink_unless_forced(cluster, tmp_path):
             command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
         )
         if step.wanted:
-            step.check(result.stdout.splitlines())
+            step.check(activity.REPORT.sub("", result.stdout).splitlines())
         else:
             assert result.returncode == 0, result.stdout
 
