@@ -14,6 +14,7 @@ from tempfile import TemporaryDirectory
 import pytest
 import yaml
 
+from pybernetes.operations.activity import REPORT
 from tests.support.machines.clusters import (
     IMAGE,
     RUNTIME,
@@ -174,7 +175,7 @@ def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, ins
     first.pybernetes("down")
     result = first.attempt("pybernetes", "up", "--multi-machine")
     assert result.returncode == 0, result.stderr
-    warnings = [line for line in result.stderr.splitlines() if line.startswith("  ")]
+    warnings = [x for x in REPORT.sub("", result.stderr).splitlines() if x.startswith("  ")]
     assert [(each.split("-")[:2], each.split()[-1]) for each in warnings] == [
         (["  default/on", "host"], "'not-loaded'")
     ]
