@@ -40,7 +40,7 @@ FIRST, SECOND = "8e5c40a", "a2a864b"
 
 The first has no images, PVCs or CRDs; neither has multi-machine clusters.
 """
-THIRD, FOURTH, FIFTH = "2d5bf10", "5d10fb6", "ea09d1b6"
+THIRD, FOURTH, FIFTH, SIXTH = "2d5bf10", "5d10fb6", "ea09d1b6", "8cfc2080"
 UV = (sys.executable, "-m", "uv", "-q")
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
@@ -296,11 +296,10 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
     assert stored(two) == before
 
 
-@pytest.mark.parametrize(
-    "is_root", [pytest.param(True, marks=pytest.mark.core), False], ids=["root", "rootless"]
-)
-def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, is_root):
-    machine, old_bin = lab.add("one"), install(FIFTH)
+@pytest.mark.parametrize("is_root", [True, False], ids=["root", "rootless"])
+@pytest.mark.parametrize("release", [FIFTH, pytest.param(SIXTH, marks=pytest.mark.core)])
+def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, release, is_root):
+    machine, old_bin = lab.add("one"), install(release)
     kinds, ids = "deployments,services,secrets,pvc,pv,crd", "-o=jsonpath={..containerID}"
     with rootless_user() as user:
         # The lab covers parts of /proc, which forbids a user to mount another.
@@ -328,6 +327,8 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, is_ro
         machine.kubectl("exec", "deploy/db", "--", "sh", "-c", "echo kept > /data/file")
         before, containers = contents(machine, kinds), machine.kubectl("get", "pods", ids)
         run("backup", archive := user.home / "old.tar.gz", bin=old_bin)
+        if release == SIXTH:
+            run("save", saved := user.home / "saved.tar", bin=old_bin)
 
         assert "The package has changed" in run("up")
         assert machine.kubectl("get", "pods", ids) == containers
@@ -339,6 +340,10 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, is_ro
         run("restore", archive)
         assert contents(machine, kinds) == before
         run("down", "--purge")
+        if release == SIXTH:
+            run("up", "--from", saved)
+            assert_is_whole("copied")
+            run("down", "--purge")
 
 
 def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, install):

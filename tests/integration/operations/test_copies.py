@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.cluster import run_dir
 from pybernetes.linux.pids import thread_states
 from pybernetes.testing.ports import free_port
 from tests.support import local_containerd
@@ -304,6 +305,11 @@ def test_a_stopped_cluster_is_saved_and_bad_archives_leave_nothing(stack, tmp_pa
     original, copy = (Cluster(stack, tmp_path / name) for name in ("original", "copy"))
     original.up("--runtime=fake", "--nodes=2", f"--api-port={free_port()}")
     original.local.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
+    pid_files = original.local.spec.run
+    run_dir.end([run_dir.locked_by(pid_files)], 0)
+    run_dir.end(run_dir.running_pids(pid_files).values(), 0)
+    with pytest.raises(AssertionError, match="services were killed"):
+        original.run("save", tmp_path / "saved.tar")
     original.run("down")
     original.run("save", good := tmp_path / "saved.tar")
     content, file = good.read_bytes(), tmp_path / "bad.tar"

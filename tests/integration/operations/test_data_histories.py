@@ -4,10 +4,16 @@ import pytest
 
 from tests.support.data_histories.history import run
 
-pytestmark = [pytest.mark.needs("kubectl", "busybox", "root"), pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.invariant,
+    pytest.mark.needs("kubectl", "busybox", "root"),
+    pytest.mark.timeout(900),
+]
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2], ids=["root", "rootless", "traced"])
+@pytest.mark.parametrize(
+    "seed", [0, 1, pytest.param(2, marks=pytest.mark.core)], ids=["root", "rootless", "traced"]
+)
 def test_every_file_is_right_or_a_command_fails(seed):
     run(seed)
 
