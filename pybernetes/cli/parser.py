@@ -42,7 +42,7 @@ class Parser(argparse.ArgumentParser):
         return re.findall(r"--[-\w]+", " ".join(re.findall(r"(?m)^  (-.*?)(?:  |$)", text)))
 
     def error(self, message: str) -> NoReturn:
-        pattern = r"argument COMMAND: invalid choice: (.*) \(choose from (.*)\)"
+        pattern = r"argument COMMAND: invalid choice: (.*?)(?:, maybe .*)? \(choose from (.*)\)"
         if invalid := re.fullmatch(pattern, message):
             suggestion = did_you_mean(invalid[1][1:-1], re.findall(r"[-\w]+", invalid[2]))
             message = f"unknown command {invalid[1]}{suggestion}"

@@ -102,7 +102,7 @@ class Informer(Generic[T]):
         """Return a cached object, or None. The namespace of a cluster-scoped object is empty."""
         return self._reflector.items.get((namespace, name))
 
-    def list(self, namespace: str = "") -> list[T]:
+    def list(self, namespace: str = "") -> builtins.list[T]:
         """Return all cached objects, or only those in `namespace`."""
         if namespace:
             return self.by_index("namespace", namespace)

@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field
-from os.path import commonprefix
+from itertools import takewhile
 from typing import Literal
 
 from pybernetes.machinery.resource import Json
@@ -106,7 +106,8 @@ def _shown(fields: Sequence[tuple[str, ...]]) -> list[str]:
     texts = [", ".join(each) or "not set" for each in fields]
     start = 0
     if max(map(len, texts)) > VALUE_LENGTH_MAX:
-        start = max(0, len(commonprefix(texts)) - VALUE_LENGTH_MAX // 3)  # noqa: RUF071
+        same = takewhile(lambda column: len({*column}) == 1, zip(*texts, strict=False))
+        start = max(0, len([*same]) - VALUE_LENGTH_MAX // 3)
     end = start + VALUE_LENGTH_MAX
     return [MASK * (start > 0) + each[start:end] + MASK * (len(each) > end) for each in texts]
 
