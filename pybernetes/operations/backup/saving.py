@@ -6,6 +6,7 @@ import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, nullcontext
 from dataclasses import replace
+from pathlib import Path
 from typing import IO, Any
 
 import grpc
@@ -128,7 +129,7 @@ def is_down(spec: ClusterSpec) -> bool:
 
 def _was_killed(spec: ClusterSpec) -> bool:
     """Return whether services have run since the boot, and nothing has cleaned up after them."""
-    booted_s = SystemClock().now().timestamp() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    booted_s = SystemClock().now().timestamp() - float(Path("/proc/uptime").read_text().split()[0])
     return any(each.stat().st_mtime > booted_s for each in spec.run.glob("*.pid"))
 
 
