@@ -54,6 +54,7 @@ def test_pages_with_a_selector_omit_remaining_item_count(api: ApiSession, templa
     assert names == [f"template-{number:02}" for number in range(1, COUNT, 2)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "status"),
     [

@@ -29,6 +29,7 @@ def take_events(events: Iterator[Event], count: int) -> list[tuple[str, int]]:
     return [(change, version_of(obj)) for change, obj in islice(events, count)]
 
 
+@pytest.mark.core
 def test_watches_from_any_resource_version_see_the_same_order(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:

@@ -107,6 +107,7 @@ async def test_blocked_stream_does_not_block_others_on_its_connection(
         call.cancel()
 
 
+@pytest.mark.sampled
 async def test_multiplexed_calls_each_get_their_own_response(
     pairing: Pairing,
 ) -> None:

@@ -104,6 +104,7 @@ async def collect_responses(rpc: Any) -> list[bytes]:
     return [response async for response in rpc]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 async def test_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
     blocking = BlockingHandlers()

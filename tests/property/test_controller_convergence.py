@@ -146,6 +146,7 @@ def test_rolling_update_respects_max_surge_and_max_unavailable(
     assert {pod.spec.containers[0].image for pod in world.all(Pod)} == {"v2"}
 
 
+@pytest.mark.core
 @settings(max_examples=100, deadline=None)
 @given(st.integers(1, 6), FAULTS)
 def test_rollout_that_never_becomes_ready_stalls_and_rolls_back(

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -128,6 +129,7 @@ def final_state(world: World) -> Any:
     return [each for each in running if each[0] in eligible]
 
 
+@pytest.mark.core
 @settings(max_examples=120, deadline=None)
 @given(st.integers(0, 4), ROLLING, st.lists(EDITS, max_size=4), FAULTS)
 def test_daemonset_converges_despite_faults(

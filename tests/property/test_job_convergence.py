@@ -5,6 +5,7 @@ from datetime import datetime
 from itertools import pairwise
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -183,6 +184,7 @@ EDITS = st.lists(
 )
 
 
+@pytest.mark.core
 @settings(max_examples=50, deadline=None)
 @given(COUNTS, COUNTS, MODES, EDITS, FAKE_NODES, FAULTS)
 def test_pods_deleted_by_the_job_controller_are_not_failures(

@@ -133,6 +133,7 @@ class World:
             self.queue.set(PodInfo.of(pod))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(25))
 def test_no_schedulable_pod_stays_pending(seed: int) -> None:
     world = World(seed)

@@ -5,6 +5,7 @@ from itertools import pairwise
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -115,6 +116,7 @@ FAULTS = st.builds(
 )
 
 
+@pytest.mark.core
 @settings(max_examples=80, deadline=None)
 @given(
     st.sampled_from(["OrderedReady", "Parallel"]),

@@ -123,6 +123,7 @@ def test_no_function_exceeds_the_line_limit() -> None:
     assert long == []
 
 
+@pytest.mark.core
 def test_every_module_has_a_docstring() -> None:
     undocumented = [
         path
@@ -133,6 +134,7 @@ def test_every_module_has_a_docstring() -> None:
     assert undocumented == []
 
 
+@pytest.mark.core
 def test_catch_all_handlers_appear_only_at_listed_boundaries() -> None:
     offenders = [
         f"{path}:{line} catches {caught}"

@@ -26,6 +26,7 @@ def attempt(text: str, **values: Any) -> str:
     return str(value)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "outcome"),
     [

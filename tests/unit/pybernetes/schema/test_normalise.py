@@ -246,7 +246,7 @@ def trees(type_: Type, depth: int) -> st.SearchStrategy[Any]:
     return st.fixed_dictionaries({}, optional=optional)
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("kind", ["Service", "Secret", "ResourceQuota", "Event"])
 def test_normalise_is_idempotent(kind: str) -> None:
     type_ = type_of(kind)

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 LAZY_MODULES = (
     "cryptography",
     "jwt",
@@ -18,6 +20,7 @@ LAZY_MODULES = (
 """Modules that only some requests need; they are imported on first use."""
 
 
+@pytest.mark.core
 def test_startup_does_not_import_lazy_modules() -> None:
     program = f"""
 import sys

@@ -79,6 +79,7 @@ def test_volumes_survive(tmp_path: Path) -> None:
     assert len(before) > 300
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("changed", ["a", "z", "."])
 def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) -> None:
     (volume := tmp_path / VOLUMES / "pv").mkdir(parents=True)
@@ -146,6 +147,7 @@ def frame(*values: object) -> bytes:
     return b"".join(parts.compressed([msgspec.msgpack.encode(values)]))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("records", "cause"),
     [

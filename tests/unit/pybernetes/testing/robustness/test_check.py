@@ -336,6 +336,7 @@ def runs(draw: st.DrawFn) -> CorrectStore:
     return store
 
 
+@pytest.mark.core
 @given(runs())
 @settings(max_examples=200, deadline=None)
 def test_a_store_without_faults_passes(store: CorrectStore) -> None:

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import random, sys
 from pybernetes.services.scheduler.app import start
@@ -23,6 +25,7 @@ for number in range(COLUMNS_MIN):
 """
 
 
+@pytest.mark.core
 def test_only_large_clusters_need_numpy() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
     assert done.stdout.split("\n")[:3] == ["1 False", "99 False", "100 True"], done.stderr

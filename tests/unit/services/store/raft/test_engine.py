@@ -120,6 +120,7 @@ def test_committed_entries_survive_membership_changes(members: int, seeds: range
     assert changes >= len(seeds)
 
 
+@pytest.mark.core
 def test_same_seed_gives_the_same_history() -> None:
     histories = []
     for _ in range(2):

@@ -46,6 +46,7 @@ def small_limits(monkeypatch):
     monkeypatch.setattr(history, "LASTING_EVENTS_MAX", 3)
 
 
+@pytest.mark.sampled
 @pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("seed", range(20))
 def test_a_resumed_watch_gets_every_revision_or_gone(seed):
