@@ -21,7 +21,7 @@ from ..core.images.manifests import Blob, ImageError, layer_names
 from ..host.folders import DIRECTORY_FLAGS, run_as_root
 from ..host.user_namespace import Ids
 from ..uninterrupted import in_thread
-from .store import Store, layer_name
+from .store import EMPTY_LAYER, Store, layer_name
 
 UNPACK = Path(__file__).with_name("unpack.py")
 UNPACKERS = ("isal", "backports.zstd")
@@ -32,8 +32,6 @@ POLL_INTERVAL_S = 0.1
 """Poll interval while another process unpacks a layer; flock has no notification."""
 FREE_BYTES_MIN = 256 << 20
 """Disk space that unpacking a layer must leave free."""
-EMPTY_LAYER = "empty"
-"""The placeholder layer for an image without layers: overlayfs needs at least one."""
 
 Content = Callable[[Blob], AsyncGenerator[bytes, None]]
 """Yields a blob's data in chunks."""

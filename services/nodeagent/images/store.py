@@ -24,6 +24,8 @@ from . import location
 from .layer_store import LayerStore, kind, read_record, records
 
 OWNERS = "-owners"
+EMPTY_LAYER = "empty"
+"""The placeholder layer for an image without layers: overlayfs needs at least one."""
 
 
 class DamagedImage(OSError):
@@ -73,7 +75,8 @@ def layer_name(chain: str) -> str:
 
 def is_outdated(image: StoredImage) -> bool:
     """Return whether this process would unpack an image differently."""
-    return image.layers[0] != layer_name(image.layers[0].removesuffix(OWNERS))
+    top = image.layers[0]
+    return top not in (EMPTY_LAYER, layer_name(top.removesuffix(OWNERS)))
 
 
 def has_owners(layer: str) -> bool:
