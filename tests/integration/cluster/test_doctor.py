@@ -237,10 +237,12 @@ def test_the_fix_for_a_namespace_limit_lifts_it(home):
     script = """
         sudo() { "$@"; }
         check() { "$0" doctor --json | jq -r ".checks[] | select(.name == \\"namespaces\\").$1"; }
+        mount -t tmpfs none /etc/sysctl.d
         echo 0 >/proc/sys/user/max_mnt_namespaces
-        eval "$(check fix)" >&2
+        eval "$(check fix)" >/dev/null
+        cat /etc/sysctl.d/*.conf >&2
         check status
     """
-    result = run(*as_non_root(), "unshare", "-Urn", "sh", "-ec", script, PYBERNETES)
+    result = run(*as_non_root(), "unshare", "-Urnm", "sh", "-ec", script, PYBERNETES)
     assert result.stdout == "ok\n", result.stderr
     assert "user.max_mnt_namespaces = 65536" in result.stderr

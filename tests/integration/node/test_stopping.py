@@ -65,7 +65,16 @@ def manifest():
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
 
 
-@pytest.mark.parametrize("kind", ["process", "unsupervised", "rootless", "docker", "cri"])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "process",
+        "unsupervised",
+        "rootless",
+        pytest.param("docker", marks=pytest.mark.docker),
+        "cri",
+    ],
+)
 def test_a_pod_that_down_stops_reaches_services_dns_and_the_api_server(kind, tmp_path):
     with ExitStack() as stack:
         home, prefix, runtime = tmp_path, (), kind if kind in ("docker", "cri") else "process"

@@ -198,7 +198,7 @@ def assert_equal_and_independent(copy, original):
     assert len(addresses) == 2
 
 
-@pytest.mark.parametrize("runtime", ["docker", "cri"])
+@pytest.mark.parametrize("runtime", [pytest.param("docker", marks=pytest.mark.docker), "cri"])
 def test_a_copy_never_moves_a_tag_of_the_engine(runtime, stack, tmp_path):
     original, flags, home = cluster_of(runtime, stack, tmp_path / "source")
     original.prepare(*flags, mib=1).stop_writing()

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.local_cluster import run
-from tests.support.requirements import require_runtime
 from tests.support.waiting import until
 
 from .test_copies import Cluster
@@ -81,8 +80,8 @@ def test_a_copy_leaves_its_original_alone_and_a_moved_cluster_keeps_its_data(
         assert not volume.exists()
 
 
+@pytest.mark.docker
 def test_a_moved_docker_cluster_is_refused_until_it_is_linked(tmp_path: Path) -> None:
-    require_runtime("docker")
     with ExitStack() as stack:
         original = stopped_writer(stack, old := tmp_path / "original", "docker")
         original.run("down")
