@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Iterator
+from glob import glob
 from itertools import count
 from pathlib import Path
 
@@ -43,10 +44,13 @@ def open_store(path: Path) -> Store:
 
 
 def stored_paths(path: Path) -> list[str]:
-    """Return the paths of a store's records and layers."""
+    """Return the paths of a store's records and layers.
+
+    Unlike `Path.glob`, `glob` tolerates that another thread of the pull renames a directory.
+    """
     patterns = ("images/*.json", "names/*.json", "store/layers/**/*", "store/making/**/*")
-    paths = [str(each.relative_to(path)) for pattern in patterns for each in path.glob(pattern)]
-    return sorted(paths)
+    found = (glob(each, root_dir=path, recursive=True, include_hidden=True) for each in patterns)
+    return sorted(name for names in found for name in names)
 
 
 def is_intact(store: Store, pulled: StoredImage) -> bool:
