@@ -49,8 +49,9 @@ from .controllers.cluster_trust import ClusterTrust
 from .controllers.component_services import publish
 from .controllers.crds import Definitions
 from .controllers.default_roles import DefaultRoles
-from .controllers.housekeeping import restarted_on_error
-from .controllers.service_addresses import ensure_addresses, ready_cidrs
+from .controllers.housekeeping import restarted_on_error, skipped_on_error
+from .controllers.service_addresses import ensure_default_cidr, ready_cidrs
+from .controllers.service_repair import Repair
 from .controllers.webhook_events import WebhookEvents
 from .core import strategies
 from .core.allocators import NodePorts
@@ -114,7 +115,8 @@ async def start(
     resources.push_async_callback((nodes := Nodes(served, reader, tls)).close)
     resources.push_async_callback((webhooks := Webhooks(caches.of, nodes, clock, rng)).close)
 
-    transactor = _transactor(config, etcd, caches, worker, clock, ids, rng)
+    allocation = _allocation(config, caches, clock, ids)
+    transactor = Transactor(etcd, caches, allocation, Leases(etcd, clock), worker)
     rules = optional.emulation(served), config.ip_families
     bare = Registry(transactor, clock, ids, None, *rules)
     bootstrap = _bootstrap(config, served, bare, caches, clock)  # its writes skip admission
@@ -132,8 +134,9 @@ async def start(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
     roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
-    addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidrs)
-    seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
+    cidr = partial(ensure_default_cidr, served, bare, caches, clock, config.service_cidrs)
+    repair = Repair(etcd, caches, allocation, bootstrap, clock)
+    seed = partial(_create_system_objects, cidr, repair, roles, bootstrap, served, caches, tasks)
     await (compacting_if_full(etcd, reader.forget, seed) if config.compacts else seed())
 
     streams = Streams(operations, nodes, rng, tls)
@@ -242,23 +245,14 @@ async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
     await caches.reached(caches.newest, timeout_s=None)
 
 
-def _transactor(
-    config: Config,
-    etcd: Etcd,
-    caches: Caches,
-    worker: Worker,
-    clock: Clock,
-    ids: Ids,
-    rng: random.Random,
-) -> Transactor:
+def _allocation(config: Config, caches: Caches, clock: Clock, ids: Ids) -> Allocation:
     avoided = (
         ""
         if config.release.serves("networking.k8s.io", "ipaddresses")
         else config.load_balancer_cidr
     )
     ranges = (lambda: ready_cidrs(caches), NodePorts(*config.node_ports), avoided)
-    allocation = Allocation(*ranges, clock=clock, ids=ids, rng=rng)
-    return Transactor(etcd, caches, allocation, Leases(etcd, clock), worker)
+    return Allocation(*ranges, clock=clock, ids=ids)
 
 
 def _supervise(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
@@ -409,7 +403,8 @@ def _bootstrap(
 
 
 async def _create_system_objects(
-    addresses: Callable[[], Awaitable[None]],
+    default_cidr: Callable[[], Awaitable[None]],
+    repair: Repair,
     roles: DefaultRoles,
     bootstrap: Bootstrap,
     resources: ServedResources,
@@ -417,10 +412,13 @@ async def _create_system_objects(
     tasks: asyncio.TaskGroup,
 ) -> None:
     """Create the objects that every cluster has; outdated ones are updated in the background."""
-    await addresses()
+    with skipped_on_error("default ServiceCIDR"):
+        await default_cidr()
+    await repair.reconcile()
     async with TaskGroup() as creating:
         creating.create_task(roles.create_missing())
         creating.create_task(bootstrap.run())
+    _supervise(tasks, "service-repair", repair.run)
     _supervise(tasks, "default-roles", roles.reconcile)
     _supervise(tasks, "essentials", SystemObjects(resources, caches, bootstrap).run)
 

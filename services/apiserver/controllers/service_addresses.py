@@ -1,4 +1,4 @@
-"""ServiceCIDR and IPAddress objects: the ClusterIP ranges and their allocations.
+"""ServiceCIDR objects: the ClusterIP ranges.
 
 Source: KEP-1880; Kubernetes pkg/controlplane/controller/defaultservicecidr.
 """
@@ -9,25 +9,16 @@ from contextlib import suppress
 from pybernetes.component.clock import Clock
 from pybernetes.logs import get_logger
 from pybernetes.machinery import conditions, timestamps
-from pybernetes.machinery.errors import AlreadyExists, Conflict, StorageReadError
-from pybernetes.machinery.resource import Json, Resource
-from pybernetes.schema.scheme import ResourceType
+from pybernetes.machinery.errors import AlreadyExists, Conflict
+from pybernetes.machinery.resource import Json
 
 from ..core import trees
-from ..core.resources import services
 from ..core.served_resources import ServedResources
 from ..core.watching.selection import Selection
 from ..storage import paths
-from ..storage.allocation import (
-    IP_ADDRESSES,
-    SERVICE_CIDRS,
-    address_key,
-    address_metadata,
-    parent_of,
-)
+from ..storage.allocation import SERVICE_CIDRS
 from ..storage.cache import Caches
 from ..writing.registry import Options, Registry
-from .housekeeping import skipped_on_error
 
 DEFAULT_CIDR = "kubernetes"
 """The name of the ServiceCIDR for --service-cidr."""
@@ -47,27 +38,7 @@ def ready_cidrs(caches: Caches) -> tuple[str, ...]:
     return tuple(cidrs)
 
 
-async def ensure_addresses(
-    resources: ServedResources,
-    registry: Registry,
-    caches: Caches,
-    clock: Clock,
-    cidrs: Sequence[str],
-) -> None:
-    """Ensure the default ServiceCIDR, and an IPAddress for each allocated ClusterIP."""
-    with skipped_on_error("default ServiceCIDR"):
-        await _ensure_default_cidr(resources, registry, caches, clock, cidrs)
-    with skipped_on_error("IPAddresses of Services"):
-        await _record_missing(resources, registry, caches)
-
-
-def _stored(resources: ServedResources, resource: Resource) -> ResourceType:
-    found = resources.stored.by_plural(resource.group, resource.version, resource.plural)
-    assert found is not None
-    return found
-
-
-async def _ensure_default_cidr(
+async def ensure_default_cidr(
     resources: ServedResources,
     registry: Registry,
     caches: Caches,
@@ -75,7 +46,8 @@ async def _ensure_default_cidr(
     cidrs: Sequence[str],
 ) -> None:
     """Create the default ServiceCIDR if it is missing, and wait until it is Ready."""
-    resource_type = _stored(resources, SERVICE_CIDRS)
+    resource_type = resources.stored.by_plural(SERVICE_CIDRS.group, "v1", SERVICE_CIDRS.plural)
+    assert resource_type is not None
     key = paths.key(SERVICE_CIDRS, "", DEFAULT_CIDR)
     if key not in caches.of(SERVICE_CIDRS):
         tree: Json = {
@@ -113,28 +85,3 @@ async def _ensure_default_cidr(
         )
     await caches.fresh()
     log.info("allocating Service IPs", cidr=",".join(cidrs))
-
-
-async def _record_missing(resources: ServedResources, registry: Registry, caches: Caches) -> None:
-    """Create the missing IPAddress of any Service's ClusterIP."""
-    resource_type = _stored(resources, IP_ADDRESSES)
-    resource = resources.find("", "v1", "services").resource
-    recorded = caches.of(IP_ADDRESSES)
-    for entry in list(caches.of(resource).select(paths.prefix(resource), Selection())):
-        service = entry.tree()
-        if not services.needs_cluster_ip(service):
-            continue
-        for address in trees.items(service, "spec.clusterIPs"):
-            if address_key(address) in recorded:
-                continue
-            tree = {
-                "apiVersion": IP_ADDRESSES.api_version,
-                "kind": IP_ADDRESSES.kind,
-                "metadata": address_metadata(address),
-                "spec": {"parentRef": parent_of(service)},
-            }
-            try:
-                await registry.create(resource_type, "", tree, Options())
-            except (AlreadyExists, StorageReadError):
-                continue
-            log.warning("address was not recorded", address=address, service=entry.key)

@@ -7,11 +7,13 @@ Source: KEP-3070 and KEP-3668; Kubernetes pkg/registry/core/service.
 
 import ipaddress
 import random
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 from contextlib import suppress
 from itertools import chain
 
 from pybernetes.machinery.errors import ApiError, Internal
+
+from .rules import ips
 
 _BAND_ADDRESSES_MIN, _BAND_ADDRESSES_MAX, _BAND_ADDRESSES_STEP = 16, 256, 16
 _BAND_PORTS_MIN, _BAND_PORTS_MAX, _BAND_PORTS_STEP = 16, 128, 32
@@ -33,7 +35,8 @@ class ClusterIps:
         if self._size < 1:
             raise ValueError(f"expected a service CIDR with room for services, got {cidr}")
         self._static = static_band(
-            self._size, _BAND_ADDRESSES_MIN, _BAND_ADDRESSES_MAX, _BAND_ADDRESSES_STEP
+            self.network.num_addresses,
+            *(_BAND_ADDRESSES_MIN, _BAND_ADDRESSES_MAX, _BAND_ADDRESSES_STEP),
         )
 
     def allocate(
@@ -51,34 +54,21 @@ class ClusterIps:
         offset = _pick(self._size, self._static, lambda offset: self._address(offset) in used, rng)
         return self._address(offset)
 
-    def problem(self, address: str, used: Container[str]) -> str:
-        """Return why the address cannot be allocated, or "" if it can."""
-        try:
-            ip = ipaddress.ip_address(address)
-        except ValueError:
-            return "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
-        if ip.version != self.network.version or not self._is_inside(int(ip)):
-            return (
-                "failed to allocate IP "
-                f"{address}: the provided IP ({address}) is not in the valid range. "
-                f"The range of valid IPs is {self.network}"
-            )
-        if str(ip) in used:
-            return f"failed to allocate IP {address}: provided IP is already allocated"
-        return ""
-
-    def contains(self, address: str) -> bool:
-        """Return whether an address is in the range; False if it is not a valid IP."""
-        try:
-            return ipaddress.ip_address(address) in self.network
-        except ValueError:
-            return False
-
-    def _is_inside(self, number: int) -> bool:
-        return 1 <= number - self._base <= self._size
+    def contains(self, address: ips.Address) -> bool:
+        """Return whether the range can allocate an address."""
+        is_inside = 1 <= int(address) - self._base <= self._size
+        return is_inside and address.version == self.network.version
 
     def _address(self, offset: int) -> str:
         return str(self.network.network_address + 1 + offset)
+
+
+def address_problem(address: str, ranges: Iterable[ClusterIps], used: Container[str]) -> str:
+    """Return why an address cannot be allocated, or "" if it can."""
+    ip = ips.parse(address)
+    if ip is None or not any(each.contains(ip) for each in ranges):
+        return "the provided network does not match the current range"
+    return "provided IP is already allocated" if str(ip) in used else ""
 
 
 class NodePorts:
@@ -117,9 +107,10 @@ def static_band(size: int, low: int, high: int, step: int) -> int:
     return min(max(size // step, low), high)
 
 
-def exhausted(subject: str) -> ApiError:
-    """Return the API error for a full range."""
-    return Internal(f"failed to allocate {subject}: range is full")
+def unallocated(subject: str, why: str = "range is full") -> ApiError:
+    """Return the API error for a value that cannot be allocated."""
+    text = f"failed to allocate {subject}: {why}"
+    return Internal(f"Internal error occurred: {text}", details={"causes": [{"message": text}]})
 
 
 def _pick(size: int, static: int, is_used: Callable[[int], bool], rng: random.Random) -> int:

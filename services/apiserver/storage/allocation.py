@@ -8,9 +8,10 @@ Addresses come from the existing ServiceCIDR objects. Source: KEP-1880.
 """
 
 import random
-from collections.abc import Callable, Container, Iterator, Sequence
-from functools import lru_cache
+from collections.abc import Callable, Container
+from functools import lru_cache, partial
 from ipaddress import ip_network
+from typing import Any
 
 import orjson
 
@@ -20,7 +21,7 @@ from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
-from ..core.allocators import ClusterIps, NodePorts, RangeFullError, exhausted
+from ..core.allocators import ClusterIps, NodePorts, RangeFullError, address_problem, unallocated
 from ..core.resources import service_rules, services
 from ..core.rules import checks, ips
 from . import paths
@@ -29,7 +30,8 @@ from .etcd import Transaction
 IP_ADDRESSES = Resource("networking.k8s.io", "v1", "IPAddress", "ipaddresses", namespaced=False)
 SERVICE_CIDRS = Resource("networking.k8s.io", "v1", "ServiceCIDR", "servicecidrs", namespaced=False)
 
-_PORTS = paths.CLAIMS + "nodeports/"
+PORTS = paths.CLAIMS + "nodeports/"
+MANAGER = "ipallocator.k8s.io"
 
 
 def address_key(address: str) -> str:
@@ -43,13 +45,13 @@ def _canonical(address: str) -> str:
 
 
 def _port_key(number: object) -> str:
-    return f"{_PORTS}{number}"
+    return f"{PORTS}{number}"
 
 
 class _Claimed:
     """The allocated addresses or ports of one range, as a container for the allocators."""
 
-    def __init__(self, key_of: Callable[[object], str], *claims: Container[str]) -> None:
+    def __init__(self, key_of: Callable[[Any], str], *claims: Container[str]) -> None:
         self._key_of = key_of
         self._claims = claims
 
@@ -69,181 +71,153 @@ class Allocation:
         *,
         clock: Clock,
         ids: Ids,
-        rng: random.Random,
     ) -> None:
         """`cidrs` returns the ready ServiceCIDR ranges. Addresses in `avoided` come last."""
         self._avoided = ip_network(avoided) if avoided else ()
         self._cidrs = cidrs
-        self._node_ports = node_ports
+        self.node_ports = node_ports
         self._clock = clock
         self._ids = ids
-        self._rng = rng
 
     def extend(
-        self,
-        transaction: Transaction,
-        old: Json | None,
-        new: Json | None,
-        resource: Resource,
-        *claims: Container[str],
+        self, transaction: Transaction, old: Json | None, new: Json | None, *claims: Container[str]
     ) -> None:
-        """Allocate what the new Service needs; add the claims and releases to the transaction.
-
-        `claims` are the keys known to be allocated. Raises Invalid if the Service requests an
-        address or port that is allocated to another.
-        """
-        allocated = dict(self._claims_of(old)) if old is not None else {}
-        if new is None:
-            transaction.deletes.extend(sorted(allocated))
-            return
-        if services.needs_cluster_ip(new):
-            self._allocate_addresses(new, old, allocated, resource, claims)
-        self._allocate_ports(new, allocated, resource, claims)
-        self._allocate_health_port(new, allocated, resource, claims)
-        needed = dict(self._claims_of(new))
+        """Allocate what the new Service needs; add the claims and releases to the transaction."""
+        if new is not None:
+            self.allocate(old, new, *claims)
+        allocated, needed = self.claims_of(old), self.claims_of(new)
         for key in sorted(needed.keys() - allocated.keys()):
             transaction.guards[key] = 0
             transaction.puts[key] = needed[key]()
         transaction.deletes.extend(sorted(allocated.keys() - needed.keys()))
+
+    def allocate(self, old: Json | None, new: Json, *claims: Container[str]) -> None:
+        """Set the addresses and ports that the new Service lacks, in place.
+
+        `claims` are the keys known to be allocated. Repeated for the same write, it chooses the
+        same values while they are free. Raises ApiError if a requested value is not available.
+        """
+        version = trees.text(old, "metadata.resourceVersion")
+        rng = random.Random(f"{trees.text(new, 'metadata.uid')}/{version}")
+        allocated, chosen = self.claims_of(old), set[str]()
+        if services.needs_cluster_ip(new):
+            self._allocate_addresses(new, old, allocated, _Claimed(address_key, *claims), rng)
+        used = _Claimed(_port_key, *claims, chosen)
+        if service_rules.type_of(new) in service_rules.WITH_NODE_PORTS:
+            self._allocate_ports(new, allocated, used, chosen, rng, is_new=old is None)
+        if not service_rules.has_health_port(new):
+            return
+        if not (number := services.health_port(new)):
+            new["spec"]["healthCheckNodePort"] = self._free_port(
+                used, rng, "a HealthCheck NodePort 0"
+            )
+        elif number != services.health_port(old) and (why := self.node_ports.problem(number, used)):
+            raise unallocated(f"requested HealthCheck NodePort {number}", why)
 
     def _allocate_addresses(
         self,
         new: Json,
         old: Json | None,
         allocated: Container[str],
-        resource: Resource,
-        claims: tuple[Container[str], ...],
+        used: Container[str],
+        rng: random.Random,
     ) -> None:
-        used = _Claimed(lambda address: address_key(str(address)), *claims)
         addresses, families = (trees.items(new, f"spec.{x}") for x in ("clusterIPs", "ipFamilies"))
         for address in (each for each in addresses if address_key(each) not in allocated):
-            if reason := _problem(address, _ranges(self._cidrs(), ips.family(address)), used):
-                cause = checks.invalid("spec.clusterIPs", addresses, reason)
-                raise errors.invalid(resource, trees.name_of(new), [cause])
+            if why := address_problem(address, _ranges(self._cidrs(), ips.family(address)), used):
+                reason = f"failed to allocate IP {address}: {why}"
+                raise _invalid(new, "spec.clusterIPs", addresses, reason)
         # Earlier releases stored Services with two families and one address.
         if not addresses or families != trees.items(old, "spec.ipFamilies"):
             for family in families[len(addresses) :]:
-                addresses = [*addresses, self._free_address(_ranges(self._cidrs(), family), used)]
+                addresses = [*addresses, self._free_address(new, family, used, rng)]
                 services.set_cluster_ip(new, *addresses)
 
-    def _free_address(self, ranges: Sequence[ClusterIps], used: Container[str]) -> str:
-        for each in ranges:
+    def _free_address(
+        self, new: Json, family: str, used: Container[str], rng: random.Random
+    ) -> str:
+        for each in _ranges(self._cidrs(), family):
             try:
-                return each.allocate(used, self._rng, self._avoided)
+                return each.allocate(used, rng, self._avoided)
             except RangeFullError:
                 continue
-        raise exhausted("a serviceIP")
+        raise unallocated(f'a serviceIP for Service "{trees.name_of(new)}"')
 
     def _allocate_ports(
         self,
         new: Json,
         allocated: Container[str],
-        resource: Resource,
-        claims: tuple[Container[str], ...],
+        used: Container[int],
+        chosen: set[str],
+        rng: random.Random,
+        *,
+        is_new: bool,
     ) -> None:
-        if not services.needs_node_ports(new):
-            return
-        own_ports: set[str] = set()
-        used = _Claimed(_port_key, *claims, own_ports)
-        causes = []
-        for path, port in trees.indexed(new, "spec.ports"):
-            number = port.get("nodePort")
-            if not number:
+        """In a new Service, the ports of one number share a node port, and no others may."""
+        ports = trees.items(new, "spec.ports")
+        shared = {x["port"]: x["nodePort"] for x in reversed(ports) if x.get("nodePort")}
+        for port in services.ports_without_node_port(new) if is_new else ():
+            if port["port"] in shared:
+                port["nodePort"] = shared[port["port"]]
+        seen: set[tuple[int, int]] = set()
+        for index, port in enumerate(ports):
+            number, owner = port.get("nodePort"), port["port"] if is_new else 0
+            if not number or (owner, number) in seen:
                 continue
-            key = _port_key(number)
-            reason = self._node_ports.problem(number, used)
-            if reason and key not in allocated and key not in own_ports:
-                causes.append(checks.invalid(f"{path}.nodePort", number, reason))
-            own_ports.add(key)
-        if causes:
-            raise errors.invalid(resource, trees.name_of(new), causes)
+            why = self.node_ports.problem(number, used)
+            if why and _port_key(number) not in allocated:
+                raise _invalid(new, f"spec.ports[{index}].nodePort", number, why)
+            seen.add((owner, number))
+            chosen.add(_port_key(number))
         for port in services.ports_without_node_port(new):
-            port["nodePort"] = self._free_port(used, "a nodePort")
-            own_ports.add(_port_key(port["nodePort"]))
+            if not is_new or port["port"] not in shared:
+                shared[port["port"]] = self._free_port(used, rng, "a nodePort")
+            port["nodePort"] = shared[port["port"]]
+            chosen.add(_port_key(port["nodePort"]))
 
-    def _free_port(self, used: Container[int], subject: str) -> int:
+    def _free_port(self, used: Container[int], rng: random.Random, subject: str) -> int:
         try:
-            return self._node_ports.allocate(used, self._rng)
+            return self.node_ports.allocate(used, rng)
         except RangeFullError:
-            raise exhausted(subject) from None
+            raise unallocated(subject) from None
 
-    def _allocate_health_port(
-        self,
-        new: Json,
-        allocated: Container[str],
-        resource: Resource,
-        claims: tuple[Container[str], ...],
-    ) -> None:
-        if not service_rules.has_health_port(new):
-            return
-        own_ports = {_port_key(number) for number in services.node_ports(new)}
-        used = _Claimed(_port_key, *claims, own_ports)
-        number = services.health_port(new)
-        if not number:
-            new["spec"]["healthCheckNodePort"] = self._free_port(used, "a healthCheckNodePort")
-        elif _port_key(number) not in allocated and (
-            reason := self._node_ports.problem(number, used)
-        ):
-            cause = checks.invalid("spec.healthCheckNodePort", number, reason)
-            raise errors.invalid(resource, trees.name_of(new), [cause])
-
-    def _claims_of(self, service: Json) -> Iterator[tuple[str, Callable[[], bytes]]]:
-        """Yield the key of each claim, and a function that builds its value."""
-        if services.needs_cluster_ip(service):
-            for address in trees.items(service, "spec.clusterIPs"):
-                yield address_key(address), lambda address=address: self._record(address, service)  # type: ignore[misc]
-        ports = services.node_ports(service) if services.needs_node_ports(service) else []
-        if service_rules.has_health_port(service) and (number := services.health_port(service)):
-            ports.append(number)
+    def claims_of(self, service: Json | None) -> dict[str, Callable[[], bytes]]:
+        """Return the key of each claim, with a function that builds its value."""
+        if service is None:
+            return {}
         owner = f"{trees.namespace_of(service)}/{trees.name_of(service)}"
-        for number in ports:
-            yield _port_key(number), owner.encode
+        has_ports = service_rules.type_of(service) in service_rules.WITH_NODE_PORTS
+        ports = [*services.node_ports(service), services.health_port(service)] if has_ports else []
+        has_addresses = services.needs_cluster_ip(service)
+        addresses = trees.items(service, "spec.clusterIPs") if has_addresses else []
+        return {
+            **{address_key(each): partial(self._record, each, service) for each in addresses},
+            **{_port_key(number): owner.encode for number in ports if number},
+        }
 
     def _record(self, address: str, service: Json) -> bytes:
+        labels = {well_known.IP_FAMILY: ips.family(address), well_known.IP_MANAGED_BY: MANAGER}
+        parent = {"namespace": trees.namespace_of(service), "name": trees.name_of(service)}
         tree = {
             "kind": IP_ADDRESSES.kind,
             "apiVersion": IP_ADDRESSES.api_version,
             "metadata": {
-                **address_metadata(address),
+                "name": _canonical(address),
+                "labels": labels,
                 "uid": self._ids.uid(),
                 "generation": 1,
                 "creationTimestamp": timestamps.format(self._clock.now()),
             },
-            "spec": {"parentRef": parent_of(service)},
+            "spec": {"parentRef": {"resource": "services", **parent}},
         }
         return orjson.dumps(tree)
 
 
-def address_metadata(address: str) -> Json:
-    """Return the name and labels of the IPAddress for a ClusterIP."""
-    return {
-        "name": _canonical(address),
-        "labels": {
-            well_known.IP_FAMILY: "IPv6" if ":" in address else "IPv4",
-            well_known.IP_MANAGED_BY: "ipallocator.k8s.io",
-        },
-    }
-
-
-def parent_of(service: Json) -> Json:
-    """Return an IPAddress's parentRef to its Service."""
-    return {
-        "resource": "services",
-        "namespace": trees.namespace_of(service),
-        "name": trees.name_of(service),
-    }
+def _invalid(service: Json, field: str, value: object, reason: str) -> errors.ApiError:
+    cause = checks.invalid(field, value, reason)
+    return errors.invalid(services.SERVICES, trees.name_of(service), [cause])
 
 
 @lru_cache(maxsize=16)
 def _ranges(cidrs: tuple[str, ...], family: str) -> tuple[ClusterIps, ...]:
     return tuple(ClusterIps(cidr) for cidr in cidrs if (":" in cidr) == (family == "IPv6"))
-
-
-def _problem(address: str, ranges: Sequence[ClusterIps], used: Container[str]) -> str:
-    """Return why an address cannot be allocated; "" if it can."""
-    reason = f"failed to allocate IP {address}: no ServiceCIDR is ready"
-    for each in ranges:
-        reason = each.problem(address, used)
-        if not reason or each.contains(address):
-            return reason
-    return reason

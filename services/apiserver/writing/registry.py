@@ -5,7 +5,7 @@ the result is stored in the resource's storage version.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -145,6 +145,8 @@ class Registry:
         `version` is the resourceVersion that was sent; it must be empty, which is checked last.
         """
         charge, resource = attrs.charge, served.resource
+        if (allocated := self._transactor.allocated(resource, None, new)) is not new:
+            attrs = replace(attrs, new=allocated)
 
         async def revalidate() -> None:
             if charge.is_outdated:
@@ -417,7 +419,8 @@ class Registry:
                 decision = Store(current)
             match decision:
                 case Store(tree):
-                    review.record(change.viewed(current), change.viewed(tree))
+                    allocated = self._transactor.allocated(resource, current, tree)
+                    review.record(change.viewed(current), change.viewed(allocated))
                     advice[:] = self._preparer.warnings(served, tree, current, subresource)
                     pending[version] = tree
                     stored = versions.to_storage(tree, served)

@@ -6,7 +6,8 @@ made again. An error based on cached objects is raised only after the store conf
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import field
 from itertools import chain, repeat
 
@@ -32,6 +33,7 @@ from .namespaces import NAMESPACES, check_open, is_certainly_active
 
 RETRY_S = 34.0
 """How long a write is retried on conflicts. Source: requestTimeoutUpperBound."""
+_ENDPOINTS = Resource("", "v1", "Endpoints", "endpoints", namespaced=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +186,17 @@ class Transactor:
         transaction = Transaction(guards=dict.fromkeys(puts, 0), puts=puts)
         return isinstance(await self._etcd.commit(transaction), Committed)
 
+    def allocated(self, resource: Resource, old: Json | None, new: Json) -> Json:
+        """Return an object with the addresses and ports that its write is going to allocate."""
+        if _allocates(resource):
+            new = orjson.loads(orjson.dumps(new))
+            with suppress(ApiError):  # the write raises it, once the store has confirmed it
+                self._allocation.allocate(old, new, *self._claims())
+        return new
+
+    def _claims(self) -> tuple[Container[str], ...]:
+        return self._caches.claims, self._caches.of(IP_ADDRESSES)
+
     async def live(self, resource: Resource, key: str) -> Entry | None:
         """Read an object from the store, bypassing the cache."""
         return self._entry(resource, await self._etcd.get(key))
@@ -234,8 +247,12 @@ class Transactor:
             old = state.found.tree() if state.found else None
             # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
-            claims = (self._caches.claims, self._caches.of(IP_ADDRESSES), state.taken)
-            self._allocation.extend(transaction, old, new, state.resource, *claims)
+            self._allocation.extend(transaction, old, new, *self._claims(), state.taken)
+            if new is None:  # as in Kubernetes, its Endpoints are deleted with it
+                key = paths.key(_ENDPOINTS, state.namespace, trees.name_of(old))
+                found = self._caches.of(_ENDPOINTS).get(key)
+                if not (found and trees.items(found.tree(), "metadata.finalizers")):
+                    transaction.deletes.append(key)
         if new is None:
             transaction.deletes.append(state.key)
         else:

@@ -35,12 +35,12 @@ def test_kube_dns_yields_its_name_and_its_address_to_a_users_service(tmp_path: P
         assert get("endpoints")["subsets"][0]["addresses"] == [{"ip": ADDRESS}]
         assert get("services", "mine") == mine
 
-        delete("services/mine", "services/kube-dns", "endpoints/kube-dns")
+        delete("services/mine", "services/kube-dns")
         restart()
         assert get("services")["spec"]["clusterIP"] == ADDRESS
         assert get("endpoints")["subsets"][0]["addresses"] == [{"ip": ADDRESS}]
 
-        delete("services/kube-dns", "endpoints/kube-dns", "endpoints/kube-proxy")
+        delete("services/kube-dns", "endpoints/kube-proxy")
         _, mine = api.request("POST", f"{SYSTEM}/services", service("kube-dns", "10.96.0.11"))
         restart()
         get("endpoints", "kube-proxy")

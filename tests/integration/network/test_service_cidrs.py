@@ -37,5 +37,5 @@ def test_extra_service_cidr_allocates_ips_and_is_protected_in_use(
     kubectl("wait", "servicecidr/more", "--for=condition=Ready=false", "--timeout=90s")
     kubectl("delete", "service", "inside")
     kubectl("wait", "servicecidr/more", "--for=delete", "--timeout=90s")
-    with pytest.raises(AssertionError, match="not in the valid range"):
+    with pytest.raises(AssertionError, match="does not match the current range"):
         kubectl("create", "service", "clusterip", "late", f"--clusterip={EXTRA_IP}", "--tcp=80")

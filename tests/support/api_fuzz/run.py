@@ -35,7 +35,7 @@ _TOO_NEW = b"ResourceVersionTooLarge"
 
 UPSTREAM_500S = (
     "This pod has more than one PodDisruptionBudget",
-    "failed to allocate a serviceIP: range is full",  # every ServiceCIDR was deleted
+    "failed to allocate a serviceIP",  # every ServiceCIDR was deleted
     # server-side apply of a body that does not match the schema
     "failed to create typed patch object (",
     "failed to convert new object (",

@@ -23,7 +23,7 @@ from .service_rules import (
 )
 
 AFFINITY_TIMEOUT_S = 10_800
-_SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
+SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
 
 
 def needs_cluster_ip(service: Json) -> bool:
@@ -57,7 +57,7 @@ def node_ports(service: Json) -> list[int]:
     return [port["nodePort"] for port in trees.items(service, "spec.ports") if port.get("nodePort")]
 
 
-def health_port(service: Json) -> int:
+def health_port(service: Json | None) -> int:
     """Return the healthCheckNodePort, or 0 if it is not allocated."""
     return trees.count(service, "spec.healthCheckNodePort")
 
@@ -224,16 +224,14 @@ def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
 def _default_families(service: Json, old: Json, ctx: Context) -> None:
     """Raises Invalid: as in Kubernetes, these errors come before those of validation."""
     if causes := list(service_families.default(service, old, ctx.ip_families)):
-        raise errors.invalid(_SERVICES, trees.name_of(service), causes)
+        raise errors.invalid(SERVICES, trees.name_of(service), causes)
 
 
 def _keep_node_ports(new: Json, old: Json) -> None:
-    allocated = {
-        (port.get("protocol"), port.get("port")): port.get("nodePort")
-        for port in trees.items(old, "spec.ports")
-    }
+    """Give each port without a node port that of the old port with its name."""
+    allocated = {port.get("name"): port.get("nodePort") for port in trees.items(old, "spec.ports")}
     used_ports = set(node_ports(new))
     for port in ports_without_node_port(new):
-        number = allocated.get((port.get("protocol"), port.get("port")))
+        number = allocated.get(port.get("name"))
         if number and number not in used_ports:
             port["nodePort"] = number

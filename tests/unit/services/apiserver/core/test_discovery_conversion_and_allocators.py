@@ -10,6 +10,7 @@ from pybernetes.services.apiserver.core.allocators import (
     ClusterIps,
     NodePorts,
     RangeFullError,
+    address_problem,
     static_band,
 )
 from pybernetes.services.apiserver.core.discovery import Discovery
@@ -152,12 +153,19 @@ def test_cluster_ips_are_allocated_from_the_dynamic_band_first() -> None:
 
 
 def test_requested_cluster_ip_must_be_free_and_in_range() -> None:
-    ips = ClusterIps("10.96.0.0/16")
-    assert ips.problem("10.96.0.10", set()) == ""
-    assert "already allocated" in ips.problem("10.96.0.10", {"10.96.0.10"})
-    assert "not in the valid range" in ips.problem("10.97.0.10", set())
-    assert "not in the valid range" in ips.problem("10.96.0.0", set())
-    assert "must be a valid IP" in ips.problem("x", set())
+    ranges = [ClusterIps("10.96.0.0/24"), ClusterIps("10.96.0.0/23")]
+    assert address_problem("10.96.0.10", ranges, set()) == ""
+    assert address_problem("10.96.0.255", ranges, set()) == ""  # only the first's broadcast address
+    assert "already allocated" in address_problem("10.96.0.10", ranges, {"10.96.0.10"})
+    for address in ("10.97.0.10", "10.96.0.0", "10.96.1.255", "x"):
+        assert "does not match the current range" in address_problem(address, ranges, set())
+
+
+def test_the_static_band_is_a_sixteenth_of_the_whole_cidr() -> None:
+    ips, rng, used = ClusterIps("10.96.0.0/23"), random.Random(1), set()
+    for _ in range(510 - 32):
+        used.add(ips.allocate(used, rng))
+    assert not used & {f"10.96.0.{n}" for n in range(1, 33)}
 
 
 def test_node_ports_stay_in_their_range() -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 import dataclasses
-import random
 from collections.abc import Callable
 
 import orjson
@@ -13,6 +12,7 @@ from pybernetes.component.ids import SequentialIds
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import Conflict, Forbidden, Invalid, NotFound, Timeout
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.services.apiserver.controllers.service_repair import Repair
 from pybernetes.services.apiserver.core.allocators import NodePorts
 from pybernetes.services.apiserver.core.watching.entry import Entry, with_version
 from pybernetes.services.apiserver.core.watching.selection import Selection
@@ -28,6 +28,7 @@ from pybernetes.services.apiserver.storage.etcd import (
     Transaction,
 )
 from pybernetes.services.apiserver.storage.expiry import Leases
+from pybernetes.services.apiserver.storage.unreadable import UnreadableObjects
 from pybernetes.services.apiserver.writing.namespaces import NAMESPACES
 from pybernetes.services.apiserver.writing.registry import if_absent
 from pybernetes.services.apiserver.writing.transact import (
@@ -88,6 +89,7 @@ class FakeCaches:
     def __init__(self, catch_up: Callable[[], None]) -> None:
         self.revision = 0
         self.claims: set[str] = set()
+        self.unreadable = UnreadableObjects()
         self._caches: dict[str, WatchCache] = {}
         self._catch_up = catch_up
 
@@ -110,12 +112,11 @@ class World:
     def __init__(self, cidr: str = "10.0.0.0/24") -> None:
         self.store = FakeStore()
         self.caches = FakeCaches(self.catch_up)
-        allocation = Allocation(
+        self.allocation = allocation = Allocation(
             lambda: (cidr,),
             NodePorts(30000, 30003),
             clock=FakeClock(),
             ids=SequentialIds(),
-            rng=random.Random(1),
         )
         leases = Leases(self.store, FakeClock())
         self.transactor = Transactor(
@@ -366,6 +367,39 @@ async def test_node_ports_are_allocated_and_released_with_the_service_type(world
     await write_service(world, service("a", type="ClusterIP", **cluster_ips))
     assert f"{paths.CLAIMS}nodeports/{port}" not in world.store.data
     assert address_key(cluster_ips["clusterIP"]) in world.store.data
+
+
+async def test_in_a_new_service_only_ports_of_one_number_share_a_node_port(world: World) -> None:
+    ports = [{"port": 53}, {"port": 80}, {"port": 53, "protocol": "UDP"}]
+    created = await write_service(world, service("a", type="NodePort", ports=ports))
+    tcp, other, udp = (port["nodePort"] for port in created["spec"]["ports"])
+    assert tcp == udp != other
+    free = min({30000, 30001, 30002} - {tcp, other})
+    ports = [{"port": 53, "nodePort": free}, {"port": 54, "protocol": "UDP", "nodePort": free}]
+    with pytest.raises(Invalid, match=r"ports\[1\].nodePort: .* already allocated"):
+        await write_service(world, service("b", type="NodePort", ports=ports))
+
+
+async def test_a_health_check_port_that_is_taken_is_an_internal_error(world: World) -> None:
+    spec = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30001}
+    await write_service(world, service("a", **spec))
+    with pytest.raises(errors.Internal, match="NodePort 30001: provided port is already allocated"):
+        await write_service(world, service("b", **spec))
+
+
+async def test_repair_restores_missing_claims_and_releases_unused_ones_later(world: World) -> None:
+    kept = await write_service(world, service("a", type="NodePort"))
+    needed = {*world.store.data}
+    await write_service(world, service("b", type="NodePort"))
+    del world.store.data[world.key(SERVICES, "b")]
+    await world.seed(IP_ADDRESSES, tree(IP_ADDRESSES, "10.9.9.9"))  # of another manager
+    before = {*world.store.data}
+    del world.store.data[address_key(kept["spec"]["clusterIP"])]
+    repair = Repair(world.store, world.caches, world.allocation, None, FakeClock())
+    for expected in (before, needed | {address_key("10.9.9.9")}):
+        world.catch_up()
+        await repair.reconcile()
+        assert {*world.store.data} == expected
 
 
 async def test_just_released_ip_and_port_can_be_allocated(world: World) -> None:

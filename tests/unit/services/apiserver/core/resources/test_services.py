@@ -143,6 +143,13 @@ def test_cluster_ip_is_immutable_and_downgrade_needs_single_stack() -> None:
     ]
 
 
+def test_an_update_keeps_node_ports_by_port_name() -> None:
+    old = service(type="NodePort", ports=[{"name": "a", "port": 80, "nodePort": 30007}])
+    ports = [{"name": "b", "port": 80}, {"name": "a", "port": 81}]
+    new = update(old, set_spec(ports=ports))
+    assert [port.get("nodePort") for port in new["spec"]["ports"]] == [None, 30007]
+
+
 def test_load_balancer_class_is_immutable() -> None:
     old = service(type="LoadBalancer", loadBalancerClass="a.io/b")
     assert update_errors(old, set_spec(loadBalancerClass="a.io/c")) == [

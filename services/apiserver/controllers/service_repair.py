@@ -1,0 +1,127 @@
+"""Repairs the claims on ClusterIPs and node ports, and reports Services that need recreating.
+
+Writes keep the claims right, but users can delete and create IPAddresses, and releases up to 0.3.0
+did not claim the node ports of a load balancer with `allocateLoadBalancerNodePorts: false`.
+Source: Kubernetes pkg/registry/core/service/{ipallocator,portallocator}/controller.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from pybernetes.component.clock import Clock
+from pybernetes.logs import get_logger
+from pybernetes.machinery import timestamps, well_known
+from pybernetes.machinery.errors import Timeout, Unavailable
+from pybernetes.machinery.resource import Json, Resource
+
+from ..core import trees
+from ..core.resources.services import SERVICES
+from ..core.watching.entry import Entry
+from ..core.watching.selection import Selection
+from ..storage import paths
+from ..storage.allocation import IP_ADDRESSES, MANAGER, PORTS, Allocation
+from ..storage.cache import Caches
+from ..storage.etcd import Committed, Etcd, Transaction
+from .bootstrap import Bootstrap
+from .housekeeping import skipped_on_error
+
+PERIOD_S: Final = 180.0
+
+log = get_logger("addresses")
+
+
+class Repair:
+    """Creates missing claims, and deletes those that were unused in two runs in a row."""
+
+    def __init__(
+        self, etcd: Etcd, caches: Caches, allocation: Allocation, bootstrap: Bootstrap, clock: Clock
+    ) -> None:
+        self._etcd = etcd
+        self._caches = caches
+        self._allocation = allocation
+        self._bootstrap = bootstrap
+        self._clock = clock
+        self._unused: set[str] = set()
+        self._shared: set[str] = set()
+        """The ports of several Services. Any of these releases the claim of all."""
+
+    async def run(self) -> None:
+        """Reconcile periodically, and once a shared port is released, until cancelled."""
+        changed = asyncio.Event()
+        self._caches.of(SERVICES).listen(changed.set)
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PERIOD_S):
+                    while await changed.wait() and self._shared <= self._caches.claims:
+                        changed.clear()
+            changed.clear()
+            with suppress(Unavailable, Timeout):
+                await self.reconcile()
+
+    async def reconcile(self) -> None:
+        """Repair once. Raises only if the store is unavailable."""
+        caches, revision = self._caches, self._caches.revision
+        claimed = {key for key in caches.claims if key.startswith(PORTS)}
+        addresses = {entry.key: entry for entry in self._entries(IP_ADDRESSES)}
+        is_complete = not caches.unreadable.of(SERVICES)
+        used: set[str] = set()
+        self._shared = set()
+        for entry in self._entries(SERVICES):
+            with skipped_on_error(entry.key):
+                service = entry.tree()
+                claims = self._allocation.claims_of(service)
+                missing = [x for x in claims if not (x in claimed or x in addresses or x in used)]
+                shared = {key for key in claims if key in used and key.startswith(PORTS)}
+                used.update(claims)
+                self._shared |= shared
+                for key in sorted(missing):
+                    claim = Transaction({key: 0, entry.key: entry.revision}, {key: claims[key]()})
+                    if isinstance(await self._etcd.commit(claim), Committed):
+                        log.warning("claimed", key=key, service=entry.key)
+                for reason, message in self._faults({*claims}, shared):
+                    await self._report(service, reason, message)
+        with skipped_on_error("unused claims"):
+            ours = {key for key in addresses.keys() - used if _is_ours(addresses[key].tree())}
+            before, self._unused = self._unused, (claimed - used) | ours if is_complete else set()
+            for key in sorted(before & self._unused):
+                await self._release(key, revision)
+
+    def _entries(self, resource: Resource) -> list[Entry]:
+        return list(self._caches.of(resource).select(paths.prefix(resource), Selection()))
+
+    async def _release(self, key: str, seen_at: int) -> None:
+        found = await self._etcd.get(key)
+        if found is not None and found.revision <= seen_at:
+            await self._etcd.commit(Transaction({key: found.revision}, deletes=[key]))
+            log.warning("released an unused claim", key=key)
+
+    def _faults(self, keys: set[str], shared: set[str]) -> Iterator[tuple[str, str]]:
+        first, last = self._allocation.node_ports.first, self._allocation.node_ports.last
+        for key in sorted(each for each in keys if each.startswith(PORTS)):
+            port = int(key.removeprefix(PORTS))
+            if not first <= port <= last:
+                yield "PortOutOfRange", f"Port {port} is not within the port range {first}-{last}"
+            elif key in shared:
+                yield "PortAlreadyAllocated", f"Port {port} was assigned to multiple services"
+
+    async def _report(self, service: Json, reason: str, message: str) -> None:
+        metadata = service["metadata"]
+        involved = {key: metadata[key] for key in ("namespace", "name", "uid")}
+        now = timestamps.format(self._clock.now())
+        event = {
+            "metadata": {"name": f"{metadata['name']}.{reason.lower()}"},
+            "type": "Warning",
+            "reason": reason,
+            "message": f"{message}; please recreate service",
+            "involvedObject": {"apiVersion": "v1", "kind": "Service", **involved},
+            "source": {"component": "portallocator-repair-controller"},
+            "count": 1,
+            **dict.fromkeys(("firstTimestamp", "lastTimestamp"), now),
+        }
+        await self._bootstrap.create("", "v1", "events", metadata["namespace"], event)
+
+
+def _is_ours(address: Json) -> bool:
+    return trees.labels_of(address).get(well_known.IP_MANAGED_BY) == MANAGER
