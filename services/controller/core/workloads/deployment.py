@@ -24,7 +24,7 @@ from .. import pods
 from ..actions import Action, Create, Delete, Patch, RecheckAt, WriteEvents, tree_of
 from ..ownership import claim, controller_reference
 from . import progress, revisions, rollout
-from .templates import equal_ignoring_hash, template_hash, with_hash_label
+from .templates import equal_ignoring_hash, template_hash, with_hash_label, without_hash
 
 UNLIMITED = 2**31 - 1
 """The "no limit" value of `revisionHistoryLimit` and `progressDeadlineSeconds`.
@@ -108,10 +108,14 @@ def _set_name(deployment: Deployment, pod_hash: str) -> str:
 
 
 def split_sets(deployment: Deployment, owned: Sequence[ReplicaSet]) -> Sets:
-    """Split the ReplicaSets; if several have the current template, the oldest is the new one."""
-    template = deployment.spec.template
+    """Split the ReplicaSets; if several have the current template, the oldest is the new one.
+
+    One with the same notation comes first, because releases up to 0.3 made one for each notation.
+    """
+    template = without_hash(deployment.spec.template)
     ordered = sorted(owned, key=rollout.by_creation)
-    new = next((rs for rs in ordered if equal_ignoring_hash(rs.spec.template, template)), None)
+    equal = (rs for rs in ordered if equal_ignoring_hash(rs.spec.template, template))
+    new = min(equal, key=lambda rs: without_hash(rs.spec.template) != template, default=None)
     return Sets(new, tuple(rs for rs in ordered if rs is not new))
 
 

@@ -41,8 +41,12 @@ def translate(
     """Return the inputs of the state machine; `is_refused` is about the controller's own writes."""
     owner = observed.owner
     active = [pod for pod in observed.pods if pods.is_active(pod)]
+    template = owner.spec.template
     if isinstance(observed, deployment.Observed):
         revisions = _replica_sets(observed, active)
+        owned = [rs for rs in observed.sets if rs.metadata.name in revisions]
+        if new := deployment.split_sets(observed.owner, owned).new:
+            template = revisions[new.metadata.name].template  # quantities may be written otherwise
         types = {each.type for rs in observed.sets for each in rs.status.conditions}
         is_refused = is_refused or replicaset.FAILURE in types
     else:
@@ -52,7 +56,7 @@ def translate(
         desired = sum(requirements.of(node) is Fit.ELIGIBLE for node in observed.nodes)
     else:
         desired = 1 if observed.owner.spec.replicas is None else observed.owner.spec.replicas
-    current = next((name for name, x in revisions.items() if x.template == owner.spec.template), "")
+    current = next((name for name, x in revisions.items() if x.template == template), "")
     return rollback.Observed(
         owner, settings, revisions, current, desired, nodes, is_refused, Inputs(), observed.now
     )

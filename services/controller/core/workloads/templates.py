@@ -7,10 +7,12 @@ not over Go's dump of the struct, so the same template has another hash than wit
 
 import json
 from collections.abc import Mapping
+from typing import Any
 
 import msgspec
 
 from pybernetes.api.core_v1 import PodTemplateSpec
+from pybernetes.machinery import quantity
 
 from ..actions import tree_of
 
@@ -18,11 +20,31 @@ HASH_LABEL = "pod-template-hash"
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _FNV_OFFSET = 0x811C9DC5
 _FNV_PRIME = 0x01000193
+_QUANTITY_FIELDS = frozenset({"limits", "requests", "overhead", "size_limit", "divisor"})
 
 
 def equal_ignoring_hash(a: PodTemplateSpec, b: PodTemplateSpec) -> bool:
-    """Whether two templates are equal, ignoring the pod-template-hash label."""
-    return without_hash(a) == without_hash(b)
+    """Whether two templates are equal, ignoring pod-template-hash and how quantities are written.
+
+    Only Deployments compare like this. A ControllerRevision matches only the same notation.
+    """
+    return _is_equal(without_hash(a), without_hash(b))
+
+
+def _is_equal(a: Any, b: Any, field: str = "") -> bool:
+    if a == b:
+        return True
+    match a, b:
+        case msgspec.Struct(), msgspec.Struct():
+            return all(_is_equal(getattr(a, x), getattr(b, x), x) for x in a.__struct_fields__)
+        case tuple(), tuple():
+            return len(a) == len(b) and all(map(_is_equal, a, b))
+        case dict(), dict() if field in _QUANTITY_FIELDS:
+            return quantity.are_equal(a, b)
+        case str(), str() if field in _QUANTITY_FIELDS:
+            return quantity.parse(a or 0) == quantity.parse(b or 0)
+        case _:
+            return False
 
 
 def template_hash(template: PodTemplateSpec, collisions: int | None) -> str:

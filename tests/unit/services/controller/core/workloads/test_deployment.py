@@ -8,8 +8,13 @@ import pytest
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet, ReplicaSetStatus
 from pybernetes.services.controller.core.actions import Create, Delete, Patch
-from pybernetes.services.controller.core.workloads import rollout
-from pybernetes.services.controller.core.workloads.deployment import Observed, new_name, reconcile
+from pybernetes.services.controller.core.workloads import rollback_kinds, rollout
+from pybernetes.services.controller.core.workloads.deployment import (
+    Observed,
+    new_name,
+    reconcile,
+    split_sets,
+)
 from pybernetes.services.controller.core.workloads.templates import safe_encode
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -275,3 +280,46 @@ def test_refused_replicaset_is_reported_before_the_next_attempt() -> None:
     assert (
         next(reconcile(Observed(reported, (), None, (), NOW, "exceeded quota"))).tree == create.tree
     )
+
+
+def sized(obj: Any, size: str, place: str = "limit") -> Any:
+    """A Deployment or ReplicaSet with `size` in one place of its pod template."""
+    tree = msgspec.json.decode(msgspec.json.encode(obj))
+    spec = tree["spec"]["template"]["spec"]
+    source = {"resourceFieldRef": {"resource": "limits.memory", "divisor": size}}
+    claim = {"spec": {"resources": {"requests": {"storage": size}}}}
+    spec["containers"][0] |= {
+        "limit": {"resources": {"limits": {"memory": size}}},
+        "divisor": {"env": [{"name": "A", "valueFrom": source}]},
+        "variable": {"env": [{"name": "A", "value": size}]},
+    }.get(place, {})
+    spec |= {
+        "overhead": {"overhead": {"memory": size}},
+        "emptyDir": {"volumes": [{"name": "v", "emptyDir": {"sizeLimit": size}}]},
+        "ephemeral": {"volumes": [{"name": "v", "ephemeral": {"volumeClaimTemplate": claim}}]},
+        "selector": {"nodeSelector": {"limits": size}},
+    }.get(place, {})
+    return msgspec.convert(tree, type(obj))
+
+
+@pytest.mark.parametrize(
+    "place", ["limit", "divisor", "overhead", "emptyDir", "ephemeral", "variable", "selector"]
+)
+@pytest.mark.parametrize("size", ["2048", "2k"])
+def test_only_another_notation_of_a_quantity_starts_no_rollout(place: str, size: str) -> None:
+    existing = sized(owned(deployment(), "v1", 3, 1), "2Ki", place)
+    result = actions(sized(deployment(), size, place), existing)
+    is_changed = size == "2k" or place in ("variable", "selector")
+    assert any(isinstance(each, Create) for each in result) == is_changed
+
+
+def test_an_earlier_rollout_to_another_notation_is_not_undone() -> None:
+    owner = sized(deployment(), "2048")
+    old, new = sized(owned(owner, "v1", 0, 1), "2Ki"), sized(owned(owner, "v1", 3, 2), "2048")
+    assert split_sets(owner, [old, new]).new is new
+
+
+def test_automatic_rollback_knows_the_current_revision_in_another_notation() -> None:
+    existing = sized(owned(deployment(), "v1", 3, 1), "2Ki")
+    observed = Observed(sized(deployment(), "2048"), (existing,), None, (), NOW)
+    assert rollback_kinds.translate(observed, {}, {}, is_refused=False).current == "web-v1"
