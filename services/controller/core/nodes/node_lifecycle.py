@@ -2,7 +2,8 @@
 
 The NoExecute taints evict the pods (`taint_eviction.py`). They are withheld while no node is ready,
 and for one grace period afterwards, while the other nodes reconnect.
-Source: Kubernetes pkg/controller/nodelifecycle. Differs: taints are not rate-limited by zone.
+Source: Kubernetes pkg/controller/nodelifecycle. Differs: zones are ignored, so NoExecute taints are
+neither rate-limited nor withheld while most of a zone is down.
 """
 
 from collections.abc import Iterator
@@ -27,14 +28,15 @@ _CONDITION_TAINTS = {
     "PIDPressure": well_known.PID_PRESSURE,
     "NetworkUnavailable": well_known.NETWORK_UNAVAILABLE,
 }
+_READINESS_TAINTS = {"False": well_known.NOT_READY, "Unknown": well_known.UNREACHABLE}
 _MANAGED_TAINTS = frozenset(
     {
-        well_known.NOT_READY,
-        well_known.UNREACHABLE,
-        well_known.UNSCHEDULABLE,
-        *_CONDITION_TAINTS.values(),
+        (well_known.UNSCHEDULABLE, "NoSchedule"),
+        *((key, "NoSchedule") for key in (_CONDITION_TAINTS | _READINESS_TAINTS).values()),
+        *((key, "NoExecute") for key in _READINESS_TAINTS.values()),
     }
 )
+_BETA_LABELS = {well_known.OS: well_known.BETA_OS, well_known.ARCH: well_known.BETA_ARCH}
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,20 +58,33 @@ class Observed:
     """How long the other nodes may take to reconnect after the first one has."""
 
 
-def reconcile(observed: Observed) -> Iterator[Action]:
-    """Update the node's conditions and taints from its heartbeats."""
-    node = observed.node
+@dataclass(frozen=True, slots=True)
+class Removed:
+    """A node that has been deleted since its last reconcile."""
+
+    node: Node
+
+
+Observation = Observed | Removed
+
+
+def reconcile(observed: Observation) -> Iterator[Action]:
+    """Update the node's conditions and taints from its heartbeats, and its beta labels."""
+    node, name = observed.node, observed.node.metadata.name
+    if isinstance(observed, Removed):
+        message = f"Node {name} event: Removing Node {name} from Controller"
+        yield RecordEvent(node, "Normal", "RemovingNode", message)
+        return
     if observed.is_new:
-        name = node.metadata.name
         message = f"Node {name} event: Registered Node {name} in Controller"
         yield RecordEvent(node, "Normal", "RegisteredNode", message)
     is_expired = is_heartbeat_expired(observed)
-    conditions = _unknown_conditions(node, observed.now) if is_expired else node.status.conditions
-    if conditions != node.status.conditions:
-        trees = [tree_of(condition) for condition in conditions]
+    if is_expired and _status(node, "Ready") != "Unknown":
+        trees = [tree_of(condition) for condition in _unknown_conditions(node, observed.now)]
         yield Patch(node, {"status": {"conditions": trees}}, subresource="status")
-        message = f"Node {node.metadata.name} status is now: NodeNotReady"
-        yield RecordEvent(node, "Normal", "NodeNotReady", message)
+        if is_ready(node):
+            message = f"Node {name} status is now: NodeNotReady"
+            yield RecordEvent(node, "Normal", "NodeNotReady", message)
         return  # the write triggers another reconcile with the updated node
     if is_expired:
         yield from _mark_not_ready(observed)
@@ -81,6 +96,16 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     taints = _taints(node, observed.now, evicts=evicts_at is not None and evicts_at <= observed.now)
     if taints != node.spec.taints:
         yield Patch(node, {"spec": {"taints": [tree_of(taint) for taint in taints] or None}})
+    labels = node.metadata.labels
+    beta = {copy: labels[key] for key, copy in _BETA_LABELS.items() if key in labels}
+    if not beta.items() <= labels.items():
+        yield Patch(node, {"metadata": {"labels": beta}})
+
+
+def reported_at(node: Node) -> datetime | None:
+    """Return the time of the node's last status report, which is a heartbeat too."""
+    reports = (x for x in node.status.conditions if x.type == "Ready" and x.status != "Unknown")
+    return next((each.last_heartbeat_time for each in reports), None)
 
 
 def is_heartbeat_expired(observed: Observed) -> bool:
@@ -103,7 +128,7 @@ def _evicts_at(observed: Observed) -> datetime | None:
 
 
 def _evicting_taint(node: Node) -> Taint | None:
-    keys = (well_known.NOT_READY, well_known.UNREACHABLE)
+    keys = _READINESS_TAINTS.values()
     return next((x for x in node.spec.taints if x.effect == "NoExecute" and x.key in keys), None)
 
 
@@ -139,33 +164,25 @@ def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -
 
 def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
     """Return the desired taints: those that the conditions require, plus all unmanaged ones."""
-    existing_taints = {(taint.key, taint.effect): taint for taint in node.spec.taints}
-    others = tuple(taint for taint in node.spec.taints if taint.key not in _MANAGED_TAINTS)
-    managed = []
-    for key, effect in _required_taints(node):
-        if effect == "NoExecute" and not evicts:
-            continue
-        # a change between not-ready and unreachable does not restart the tolerations
-        replaced = _evicting_taint(node) if effect == "NoExecute" else None
-        since = replaced.time_added if replaced else None
-        fresh = Taint(key=key, effect=effect, time_added=since or now.replace(microsecond=0))
-        managed.append(existing_taints.get((key, effect), fresh))
-    desired = (*others, *managed)
-    existing_keys = set(existing_taints.keys())
-    is_same = existing_keys == {(taint.key, taint.effect) for taint in desired}
-    return node.spec.taints if is_same else desired
+    existing = {(taint.key, taint.effect): taint for taint in node.spec.taints}
+    required = [each for each in _required_taints(node) if evicts or each[1] != "NoExecute"]
+    taints = [x for pair, x in existing.items() if pair in required or pair not in _MANAGED_TAINTS]
+    for key, effect in required:
+        if (key, effect) not in existing:
+            # a change between not-ready and unreachable does not restart the tolerations
+            replaced = _evicting_taint(node) if effect == "NoExecute" else None
+            since = (replaced and replaced.time_added) or now.replace(microsecond=0)
+            taints.append(Taint(key=key, effect=effect, time_added=since))
+    return tuple(taints)
 
 
 def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
-    match _status(node, "Ready"):
-        case "True":
-            pass
-        case "Unknown":
-            yield (well_known.UNREACHABLE, "NoSchedule")
-            yield (well_known.UNREACHABLE, "NoExecute")
-        case _:
-            yield (well_known.NOT_READY, "NoSchedule")
-            yield (well_known.NOT_READY, "NoExecute")
+    if readiness := _READINESS_TAINTS.get(_status(node, "Ready")):
+        yield (readiness, "NoSchedule")
+        yield (readiness, "NoExecute")
+    elif not (node.status.conditions or node.status.allocatable):
+        # Differs: our agent registers without a status, and its first may say that it is not ready
+        yield (well_known.NOT_READY, "NoSchedule")
     for type_, key in _CONDITION_TAINTS.items():
         if _status(node, type_) == "True":
             yield (key, "NoSchedule")
@@ -174,7 +191,10 @@ def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
 
 
 def _mark_not_ready(observed: Observed) -> Iterator[Action]:
-    """Mark the pods on an unreachable node as not ready."""
+    """Mark the pods on an unreachable node as not ready.
+
+    Differs: also if the node reported `Ready=False` before. Kubernetes keeps those in Services.
+    """
     for pod in observed.pods:
         ready = pods.condition(pod, "Ready")
         if ready is None or ready.status != "True":

@@ -2,7 +2,7 @@
 
 Source: Kubernetes pkg/controller/tainteviction. Differs: tolerationSeconds counts from the taint's
 `timeAdded`, if it has one, so a controller restart does not reset the timer. A second taint can
-only shorten it.
+only shorten it, and a changed toleration applies to an eviction that is already scheduled.
 """
 
 from collections.abc import Iterator, Mapping

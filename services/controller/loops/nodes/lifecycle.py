@@ -1,16 +1,18 @@
-"""The node lifecycle controller: finds nodes that have stopped renewing their Lease."""
+"""The node lifecycle controller: finds nodes that have stopped sending heartbeats."""
 
 from dataclasses import replace
 from datetime import datetime
 
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery import errors
 from pybernetes.machinery.conditions import is_ready
 
 from ...caches import NODE_LEASES
 from ...config import Config
 from ...core.nodes import node_lifecycle
+from ...shell import Controller
 from ..parts import ControllerContext, Loop
 from .reachability import ProbingLoop, Reachability
 
@@ -19,6 +21,9 @@ NODE_WORKERS = 32
 
 STARTUP_S = 60
 """The grace period for a new node's first Lease. Source: --node-startup-grace-period."""
+
+EXCLUDE_DISRUPTION = "node.kubernetes.io/exclude-disruption"
+"""Label of nodes that do not count when deciding whether all nodes are down."""
 
 
 def node_lifecycle_controller(context: ControllerContext, config: Config) -> Loop:
@@ -34,13 +39,14 @@ class _Monitor:
         self._context = context
         self._grace_s = config.node_monitor_grace_s
         self._heartbeats: dict[str, datetime] = {}
-        self._registered: set[str] = set()
-        self._ready: set[str] = set()
+        self._uids: dict[str, str] = {}
         self._not_ready: set[str] = set()
+        self._counted_ready: set[str] = set()
+        self._counted_not_ready: set[str] = set()
         self._any_ready_since: datetime | None = None
         self.reachability = Reachability(context, config)
         caches = context.caches
-        self.loop = context.controller(
+        self.loop: Controller[str, node_lifecycle.Observation] = context.controller(
             "node-lifecycle",
             component="node-controller",
             observe=self._observe,
@@ -53,15 +59,16 @@ class _Monitor:
         caches.nodes.add_handler(self._node_changed)
         caches.pods.add_handler(self._pod_changed)
 
-    async def _observe(self, name: str) -> node_lifecycle.Observed | None:
+    async def _observe(self, name: str) -> node_lifecycle.Observation | None:
         caches, now = self._context.caches, self._context.clock.now()
         node = caches.nodes.get("", name)
         if node is None:
             self._heartbeats.pop(name, None)
-            self._registered.discard(name)
-            return None
-        is_new = name not in self._registered
-        self._registered.add(name)
+            if (uid := self._uids.pop(name, None)) is None:
+                return None
+            return node_lifecycle.Removed(Node(metadata=ObjectMeta(name=name, uid=uid)))
+        is_new = name not in self._uids
+        self._uids[name] = node.metadata.uid
         lease = caches.leases.get(NODE_LEASES, name)
         node_pods = caches.pods.by_index("node", name) if node_lifecycle.needs_pods(node) else ()
         observed = node_lifecycle.Observed(
@@ -103,16 +110,18 @@ class _Monitor:
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
         node = new or old
         assert node is not None
-        name, had_ready = node.metadata.name, bool(self._ready)
-        if name in self._not_ready and new is not None and is_ready(new):
-            # a node writes its status before its Lease
+        name = node.metadata.name
+        if old is not None and new is not None and _has_reported(old, new):
             self._heartbeats[name] = self._context.clock.now()
-        self._ready.discard(name)
-        self._not_ready.discard(name)
-        if new is not None:
-            (self._ready if is_ready(new) else self._not_ready).add(name)
-        if had_ready != bool(self._ready):
-            self._any_ready_since = self._context.clock.now() if self._ready else None
+        for names in (self._not_ready, self._counted_ready, self._counted_not_ready):
+            names.discard(name)
+        if new is not None and not is_ready(new):
+            self._not_ready.add(name)
+        if new is not None and EXCLUDE_DISRUPTION not in new.metadata.labels:
+            (self._counted_ready if is_ready(new) else self._counted_not_ready).add(name)
+        is_outage = bool(self._counted_not_ready) and not self._counted_ready
+        if is_outage != (self._any_ready_since is None):
+            self._any_ready_since = None if is_outage else self._context.clock.now()
             for each in self._not_ready:
                 self.loop.queue.add(each)
         self.loop.queue.add(name)
@@ -120,6 +129,11 @@ class _Monitor:
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
         if new is not None and new.spec.node_name in self._not_ready:
             self.loop.queue.add(new.spec.node_name)
+
+
+def _has_reported(old: Node, new: Node) -> bool:
+    is_newer = node_lifecycle.reported_at(new) not in (None, node_lifecycle.reported_at(old))
+    return is_newer or (is_ready(new) and not is_ready(old))
 
 
 def _lease_s(lease: Lease | None) -> float:

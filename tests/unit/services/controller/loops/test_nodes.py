@@ -65,6 +65,36 @@ def test_a_node_whose_lease_is_deleted_becomes_unreachable(monitored):
     assert effects(monitored, "a") == ["NoSchedule"]
 
 
+def test_status_reports_are_heartbeats_too(monitored):
+    for _ in range(10):
+        (condition,) = ready()["conditions"]
+        condition["lastHeartbeatTime"] = f"{monitored.clock.now():%FT%TZ}"
+        monitored.edit(Node, "a", status={"conditions": [condition]})
+        renew(monitored, "b")
+        assert effects(monitored, "a") == []
+
+
+@pytest.mark.parametrize(("excluded", "is_evicting"), [("a", True), ("b", False), ("ab", True)])
+def test_excluded_nodes_do_not_decide_whether_all_nodes_are_down(monitored, excluded, is_evicting):
+    for name in excluded:
+        monitored.edit(Node, name, labels={"node.kubernetes.io/exclude-disruption": ""})
+    renew(monitored, "b", times=5)
+    assert ("NoExecute" in effects(monitored, "a")) == is_evicting
+
+
+def test_beta_labels_follow_the_stable_ones(monitored):
+    labels = {"kubernetes.io/os": "linux", "kubernetes.io/arch": "s390x"}
+    monitored.edit(Node, "a", labels=labels | {"beta.kubernetes.io/os": "plan9"})
+    beta = {f"beta.{key}": value for key, value in labels.items()}
+    assert monitored.get(Node, "a").metadata.labels == labels | beta
+
+
+def test_a_deleted_node_gets_an_event(monitored):
+    monitored.delete(Node, "a")
+    monitored.wait()
+    assert monitored.events("RemovingNode") == ["Node a event: Removing Node a from Controller"]
+
+
 def test_renewals_replace_the_probes_of_the_api_server_and_delay_no_verdict(start):
     cluster = start("node-lifecycle", "taint-eviction", node_monitor_grace_s=8)
     cluster.put(Node, "a", status=ready())

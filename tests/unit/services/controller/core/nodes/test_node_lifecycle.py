@@ -4,8 +4,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import msgspec
+import pytest
 
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.core_v1 import Node, NodeStatus, Pod
 from pybernetes.services.controller.core.actions import Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.nodes.node_lifecycle import Observed, reconcile
 
@@ -104,3 +105,31 @@ def test_recovered_node_loses_its_taints() -> None:
 def test_a_cordoned_node_is_tainted_and_foreign_taints_stay() -> None:
     cordoned = node(unschedulable=True, taints=[{"key": "gpu/x", "effect": "NoSchedule"}])
     assert taints(actions(cordoned)[1]) == [("x", "NoSchedule"), ("unschedulable", "NoSchedule")]
+
+
+@pytest.mark.parametrize(
+    ("key", "effect"),
+    [
+        ("unschedulable", "NoExecute"),
+        ("memory-pressure", "NoExecute"),
+        ("not-ready", "PreferNoSchedule"),
+    ],
+)
+def test_a_well_known_key_with_another_effect_is_the_users_taint(key: str, effect: str) -> None:
+    subject = node(
+        unschedulable=True, taints=[{"key": f"node.kubernetes.io/{key}", "effect": effect}]
+    )
+    assert taints(actions(subject)[1]) == [(key, effect), ("unschedulable", "NoSchedule")]
+
+
+def test_a_node_without_conditions_is_tainted_only_until_it_has_resources() -> None:
+    admitted = node(taints=[{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}])
+    bare = msgspec.structs.replace(admitted, status=NodeStatus())
+    sized = msgspec.structs.replace(admitted, status=NodeStatus(allocatable={"pods": "7"}))
+    assert not any(isinstance(each, Patch) for each in actions(bare))
+    assert taints(actions(sized)[1]) is None
+
+
+def test_a_node_that_was_not_ready_becomes_unknown_without_an_event() -> None:
+    (patch,) = actions(node("False"), heartbeat_age_s=41)
+    assert patch.tree["status"]["conditions"][0]["status"] == "Unknown"
