@@ -132,7 +132,7 @@ def mismatch_reason(volume: Any, claim: Any) -> str:
         return "volumeAttributesClassName does not match"
     if not has_same_mode(volume, claim):
         return "incompatible volumeMode"
-    if not _has_access_modes(volume, claim):
+    if not has_access_modes(volume, claim):
         return "incompatible accessMode"
     return ""
 
@@ -148,6 +148,8 @@ def best_match(
 
     PVs with fewer access modes come first. Ties are ordered differently for each PVC, so that
     concurrent PVCs do not all choose the same PV.
+
+    Differs: Kubernetes' binder prefers a free PV to a pre-bound one that has more access modes.
     """
     selector = claim.spec.selector
     label_selector = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
@@ -167,7 +169,7 @@ def best_match(
             and matched_pv.spec.claim_ref is None
             and matched_pv.status.phase == "Available"
             and class_of(matched_pv) == class_of(claim)
-            and _has_access_modes(matched_pv, claim)
+            and has_access_modes(matched_pv, claim)
             and label_selector.matches(matched_pv.metadata.labels)
             and is_reachable(volume)
         ):
@@ -195,5 +197,6 @@ def _attributes(obj: Any) -> str:
     return obj.spec.volume_attributes_class_name or ""
 
 
-def _has_access_modes(volume: Any, claim: Any) -> bool:
+def has_access_modes(volume: Any, claim: Any) -> bool:
+    """Whether a PV has all the access modes that a PVC requests."""
     return set(claim.spec.access_modes) <= set(volume.spec.access_modes)

@@ -6,13 +6,18 @@ Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (bind
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.contracts import local_volumes
+from pybernetes.machinery import quantity
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
 
 from ..actions import Action, Patch, RecordEvent
+
+_PRE_RESIZE_CAPACITY = "volume.alpha.kubernetes.io/pre-resize-capacity"
+"""PV annotation: the size of the file system, which a node has yet to expand."""
 
 
 def bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
@@ -48,7 +53,7 @@ def unbind(volume: PersistentVolume) -> Iterator[Action]:
         annotations = {volumes.BOUND_BY_CONTROLLER: None}
         yield Patch(volume, {"metadata": {"annotations": annotations}, "spec": {"claimRef": None}})
     else:
-        yield Patch(volume, {"spec": {"claimRef": {"uid": None, "resourceVersion": None}}})
+        yield Patch(volume, {"spec": {"claimRef": {"uid": None}}})
     yield from set_phase(volume, "Available")
 
 
@@ -81,6 +86,10 @@ def _write_claim_status(volume: PersistentVolume, claim: PersistentVolumeClaim) 
     if claim.status.phase != "Bound":
         change["phase"] = "Bound"
         change["capacity"] = dict(spec.capacity)
+        with suppress(KeyError, ValueError):
+            size = volume.metadata.annotations[_PRE_RESIZE_CAPACITY]
+            change["capacity"]["storage"] = quantity.canonical(size)
+    if claim.status.phase == "Pending":
         change["currentVolumeAttributesClassName"] = spec.volume_attributes_class_name
     if claim.status.access_modes != spec.access_modes:
         change["accessModes"] = list(spec.access_modes)

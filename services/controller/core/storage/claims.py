@@ -68,16 +68,20 @@ def _bind_named(observed: Observed) -> Iterator[Action]:
     """Bind the PV in spec.volumeName, if it is available and compatible."""
     pvc, volume = observed.claim, observed.volume
     if volume is None:
-        return  # the PV may be created later
+        yield from _set_unbound(pvc, "Pending")  # the PV may be created later
+        return
     name = volume.metadata.name
     if volumes.is_for(volume, pvc):
         yield from bind(volume, pvc)
     elif volume.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
         yield RecordEvent(pvc, "Warning", "FailedBinding", text)
+        if volumes.BOUND_BY_CONTROLLER not in pvc.metadata.annotations:
+            yield from _set_unbound(pvc, "Pending")
     elif mismatch := volumes.mismatch_reason(volume, pvc):
         text = f'Cannot bind to requested volume "{name}": {mismatch}'
         yield RecordEvent(pvc, "Warning", "VolumeMismatch", text)
+        yield from _set_unbound(pvc, "Pending")
     else:
         yield from bind(volume, pvc)
 
@@ -86,24 +90,34 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
     pvc = observed.claim
     is_delayed = volumes.waits_for_consumer(pvc, observed.storage_class)
     is_copy = volumes.is_local_copy(pvc, observed.storage_class)
-    pv = volumes.best_match(pvc, observed.candidates, only_reserved=is_delayed or is_copy)
+    # unlike the scheduler, the binder also checks the access modes of a pre-bound PV
+    candidates = (each for each in observed.candidates if volumes.has_access_modes(each, pvc))
+    pv = volumes.best_match(pvc, candidates, only_reserved=is_delayed or is_copy)
     if pv is not None:
         yield from bind(pv, pvc)
     elif observed.default_class and not volumes.has_explicit_class(pvc):
         yield Patch(pvc, {"spec": {"storageClassName": observed.default_class}})
     elif is_delayed and volumes.SELECTED_NODE not in pvc.metadata.annotations:
         yield _wait_for_consumer(observed)
+        yield from _set_unbound(pvc, "Pending")
     elif volumes.class_of(pvc):
         yield from provision(pvc, observed.storage_class, observed.nodes, observed.source)
     else:
         text = "no persistent volumes available for this claim and no storage class is set"
         yield RecordEvent(pvc, "Normal", "FailedBinding", text)
+        yield from _set_unbound(pvc, "Pending")
+
+
+def _set_unbound(pvc: PersistentVolumeClaim, phase: str) -> Iterator[Action]:
+    """Set the phase, and remove what the status says about a PV."""
+    if pvc.status.phase != phase:
+        status = dict.fromkeys(("accessModes", "capacity", "currentVolumeAttributesClassName"))
+        yield Patch(pvc, {"status": {"phase": phase, **status}}, subresource="status")
 
 
 def _mark_lost(pvc: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:
     if pvc.status.phase != "Lost":
-        status = {"phase": "Lost", "accessModes": None, "capacity": None}
-        yield Patch(pvc, {"status": status}, subresource="status", is_versioned=False)
+        yield from _set_unbound(pvc, "Lost")
         yield RecordEvent(pvc, "Warning", reason, message)
 
 

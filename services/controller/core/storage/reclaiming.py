@@ -6,6 +6,7 @@ reclaimVolume, recycleVolumeOperation) and pkg/volume/util/recyclerclient.
 
 import posixpath
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.contracts import local_volumes
@@ -15,12 +16,16 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import volumes
 
 from .. import pods
-from ..actions import Action, Create, Delete, Patch, RecordEvent, tree_of
+from ..actions import Action, Create, Delete, Patch, RecheckAt, RecordEvent, tree_of
 from .binding import set_phase, unbind
 
 RECYCLER_NAMESPACE = "default"
 RECYCLER_S = 60
-"""The recycler pod's deadline. Source: pv-recycler-minimum-timeout-hostpath."""
+"""The recycler pod's deadline, and the time between attempts.
+
+Source: pv-recycler-minimum-timeout-hostpath.
+"""
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 _RECYCLER = "recycler-for-"
 _FAILED_DELETE = "VolumeFailedDelete"
 _RELEASED_BY = "pybernetes.io/released-by"
@@ -41,6 +46,7 @@ class Observed:
     """The PV's recycler pod."""
     has_node: bool = True
     """Whether the node that has the volume's directory still exists."""
+    now: datetime = _MIN_TIME
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -140,6 +146,8 @@ def _scrub(observed: Observed) -> Iterator[Action]:
     elif pods.is_terminal(pod):
         detail = pod.status.message or "pod failed, pod.Status.Message unknown."
         yield from _fail(volume, reason, f"Recycle failed: {detail}")
+        retry_at = (pod.metadata.creation_timestamp or _MIN_TIME) + timedelta(seconds=RECYCLER_S)
+        yield Delete(pod) if retry_at <= observed.now else RecheckAt(retry_at)
 
 
 def _recycler(volume: PersistentVolume) -> Json:

@@ -25,6 +25,7 @@ class Observer:
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
         self._caches = context.caches
+        self._clock = context.clock
         self.claims = context.caches.of(PersistentVolumeClaim)
         self.volumes = context.caches.of(PersistentVolume)
         self.classes = context.caches.of(StorageClass)
@@ -94,6 +95,7 @@ class Observer:
             ),
             recycler=self._caches.pods.get(*reclaiming.recycler_key(volume)),
             has_node=has_node,
+            now=self._clock.now(),
         )
 
     def _source(

@@ -68,6 +68,21 @@ def test_a_volume_is_recycled_once_the_pods_of_its_deleted_claim_are_done(start)
     assert (phases(cluster, Pv), cluster.names(Pod)) == (["Available"], [])
 
 
+def test_a_failed_recycler_is_replaced(start):
+    cluster = start(BINDER)
+    members = volume(persistentVolumeReclaimPolicy="Recycle", hostPath={"path": "/data"})
+    cluster.put(Pv, "disk", **members)
+    cluster.put(Pvc, "data", **claim())
+    cluster.wait()
+    cluster.delete(Pvc, "data")
+    cluster.edit(Pod, *cluster.names(Pod), status={"phase": "Failed"})
+    assert phases(cluster, Pv) == phases(cluster, Pod) == ["Failed"]
+    cluster.wait(61)
+    assert phases(cluster, Pod) != ["Failed"]
+    cluster.edit(Pod, *cluster.names(Pod), status={"phase": "Succeeded"})
+    assert phases(cluster, Pv) == ["Available"]
+
+
 def test_claims_wait_for_a_default_class_and_clones_for_their_source(start):
     cluster = start(BINDER)
     cluster.put(Node, "a", **LOCAL_NODE)

@@ -160,6 +160,27 @@ def test_bound_pvc_without_its_pv_is_marked_lost_once() -> None:
     assert reconcile_pvc(claims.Observed(lost)) == []
 
 
+@pytest.mark.parametrize(
+    ("name", "existing"),
+    [("", None), ("pv", None), ("pv", volume(ref="c0")), ("pv", volume("pv", "1Mi"))],
+)
+def test_lost_pvc_is_pending_again_without_its_annotations(name: str, existing: Any) -> None:
+    pvc = claim(volumeName=name, status={"phase": "Lost"})
+    assert phases(reconcile_pvc(claims.Observed(pvc, existing))) == ["Pending"]
+
+
+def test_prebound_pv_without_the_access_mode_is_passed_over() -> None:
+    existing = (volume("a", ref="", accessModes=["ReadOnlyMany"]), volume("b", "9Gi"))
+    assert reconcile_pvc(claims.Observed(claim(), candidates=existing))[0].obj is existing[1]
+
+
+@pytest.mark.parametrize(("size", "expected"), [("3072Mi", "3Gi"), ("large", "7Gi")])
+def test_pvc_gets_the_capacity_from_before_an_unfinished_resize(size: str, expected: str) -> None:
+    pv = volume("pv", "7Gi", annotations={"volume.alpha.kubernetes.io/pre-resize-capacity": size})
+    *_, patch = reconcile_pvc(claims.Observed(claim(), candidates=(pv,)))
+    assert patch.tree["status"]["capacity"] == {"storage": expected}
+
+
 def test_wait_for_first_consumer_waits_for_a_pod_and_its_node() -> None:
     pvc = claim(storageClassName="standard")
     delayed = storage_class(volumeBindingMode=volumes.WAIT_FOR_FIRST_CONSUMER)
@@ -281,7 +302,7 @@ def test_released_pv_is_retained_deleted_or_recycled_by_policy() -> None:
     delete, recycled_event, free, phase = reconcile_pv(path, recycler=recycler)
     assert delete == Delete(recycler)
     assert recycled_event.reason == "VolumeRecycled"
-    assert free.tree["spec"] == {"claimRef": {"uid": None, "resourceVersion": None}}
+    assert free.tree["spec"] == {"claimRef": {"uid": None}}
     assert phases([phase]) == ["Available"]
 
 
