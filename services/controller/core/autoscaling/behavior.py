@@ -124,10 +124,11 @@ def stabilize(
     replicas = highest if bounds.up is None else min(max(current, lowest), highest)
     if replicas == desired:
         return ScaleDecision(replicas, "ReadyForNewScale", "recommended size matches current size")
-    direction, extreme = ("lower", "lowest") if desired >= current else ("higher", "highest")
+    is_up = bounds.up is not None and desired >= current
+    direction, extreme = ("lower", "lowest") if is_up else ("higher", "highest")
     return ScaleDecision(
         replicas,
-        "ScaleUpStabilized" if desired >= current else "ScaleDownStabilized",
+        "ScaleUpStabilized" if is_up else "ScaleDownStabilized",
         f"recent recommendations were {direction} than current one, "
         f"applying the {extreme} recent recommendation",
     )

@@ -114,8 +114,9 @@ def _detail(metric: MetricSpec) -> str:
         if metric.external.target.average_value is not None:
             return f"failed to get {name} external metric: "
         return f"failed to get external metric {name}: "
-    if metric.object is not None and metric.object.target.type == "AverageValue":
-        return f"failed to get {metric.object.metric.name} object metric: "
+    source = metric.object
+    if source is not None and source.target.type == "AverageValue" and source.target.average_value:
+        return f"failed to get {source.metric.name} object metric: "
     return ""
 
 
@@ -198,6 +199,10 @@ def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) ->
 def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target) -> Proposal:
     name, object_ref = source.metric.name, source.described_object
     is_average = source.target.type == "AverageValue"
+    values = {"Value": source.target.value, "AverageValue": source.target.average_value}
+    if values.get(source.target.type) is None:
+        text = "neither a value target nor an average value target was set"
+        raise MetricError(f"invalid object metric source: {text}")
     if reading.error:
         where = (
             # the word order matches Kubernetes' message

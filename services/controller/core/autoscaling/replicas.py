@@ -14,6 +14,7 @@ from typing import Protocol
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import pod_resources
 
 from .. import pods
 
@@ -144,7 +145,8 @@ def group_pods(
             unready.add(name)
         else:
             ready += 1
-    usable = {pod: sample for pod, sample in samples.items() if pod not in unready | ignored}
+    ignored |= unready
+    usable = {pod: sample for pod, sample in samples.items() if pod not in ignored}
     if not usable:
         raise MetricError("did not receive metrics for targeted pods (pods might be unready)")
     return PodGroups(usable, ready, frozenset(unready), frozenset(missing))
@@ -214,9 +216,11 @@ def requests(selected: Iterable[Pod], resource: str, container: str) -> dict[str
 
 def _request(pod: Pod, resource: str, container: str) -> int:
     name = pod.metadata.name
-    pod_requests = pod.spec.resources.requests if pod.spec.resources else {}
-    if resource in pod_requests and not container:
-        return quantity.milli(pod_requests[resource])
+    if pod.spec.resources and pod.spec.resources.requests and not container:
+        amount = pod_resources.requested(pod.spec).get(resource)
+        if amount is None:
+            raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
+        return amount if resource == pod_resources.CPU else amount * 1000
     containers = [each for each in _long_running_containers(pod) if container in ("", each.name)]
     if container and not containers:
         raise MetricError(f"container {container} not found in Pod {name}")

@@ -64,6 +64,7 @@ class MetricsClient:
             container = metric.container_resource.container if metric.container_resource else ""
             return Reading(samples_of(usage, source.name, container))
         api = "external" if metric.external else "custom"
+        failed = f"unable to fetch metrics from {api} metrics API"
         try:
             if metric.external is not None:
                 items = await self._external_metric(metric.external, namespace)
@@ -74,7 +75,10 @@ class MetricsClient:
             else:
                 return Reading()
         except errors.ApiError as error:
-            return Reading(error=f"unable to fetch metrics from {api} metrics API: {error.message}")
+            return Reading(error=f"{failed}: {error.message}")
+        if metric.object is not None and len(items) != 1:
+            text = f"server returned {len(items)} results when we asked for exactly one"
+            return Reading(error=f"{failed}: the custom metrics API {text}")
         if not items:
             return Reading(error=f"no metrics returned from {api} metrics API")
         if metric.pods is not None:

@@ -151,3 +151,9 @@ def test_history_drops_entries_older_than_the_window() -> None:
     assert history.with_recommendation(4, later, 60).with_scale_event(1, later, 60) == History(
         ((later, 4),), ((later, 1),), ()
     )
+
+
+def test_without_behavior_only_scaling_down_is_called_stabilized() -> None:
+    history = History(timed_counts((2, 17)))
+    decision = stabilize(8, 11, history, Bounds(1, 30, None, None, 300), NOW)
+    assert (decision.replicas, decision.reason) == (17, "ScaleDownStabilized")

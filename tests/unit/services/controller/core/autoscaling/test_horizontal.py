@@ -250,3 +250,13 @@ def test_nothing_is_written_when_nothing_changes() -> None:
     written = status(actions(inputs))
     again = replace(inputs, hpa=hpa(CPU, status=written), now=NOW)
     assert actions(again) == []
+
+
+@pytest.mark.parametrize(
+    "target", [{"type": "Value", "averageValue": "3"}, {"type": "AverageValue", "value": "3"}]
+)
+def test_object_metric_needs_the_value_that_its_target_type_names(target: dict[str, str]) -> None:
+    metric = {"type": "Object", "object": JOBS["object"] | {"target": target}}
+    result = actions(observed(hpa(metric), scale(3), Reading(values_milli=[70_000])))
+    assert replicas(result) is None
+    assert conditions(result)["ScalingActive"] == "False FailedGetObjectMetric"

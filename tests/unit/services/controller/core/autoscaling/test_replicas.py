@@ -173,3 +173,15 @@ def test_requests_use_pod_level_resources_or_containers_plus_sidecars() -> None:
     assert replicas.requests([plain_pod], "cpu", "side") == {"p": 250}
     assert replicas.requests([pod_level], "cpu", "") == {"p": 2_000}
     assert replicas.requests([pod_level], "cpu", "main") == {"p": 1_000}
+
+
+def test_any_pod_level_request_makes_the_pods_effective_requests_count() -> None:
+    containers = [{"name": "a", "resources": {"requests": {"cpu": "300m"}}}, {"name": "b"}]
+    spec = {"resources": {"requests": {"memory": "7"}}, "containers": containers}
+    bare = msgspec.convert({"metadata": {"name": "p"}, "spec": spec | {"containers": []}}, Pod)
+    spec["overhead"] = {"cpu": "40m", "memory": "2"}
+    sandboxed = msgspec.convert({"metadata": {"name": "p"}, "spec": spec}, Pod)
+    assert replicas.requests([sandboxed], "cpu", "") == {"p": 340}
+    assert replicas.requests([sandboxed], "memory", "") == {"p": 9_000}
+    with pytest.raises(MetricError, match="missing pod-level request for cpu in Pod p"):
+        replicas.requests([bare], "cpu", "")

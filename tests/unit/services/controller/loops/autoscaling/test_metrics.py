@@ -82,3 +82,11 @@ async def test_unregistered_metrics_api_gives_an_error_reading(fake: FakeObjects
         "unable to fetch metrics from external metrics API: "
         "the server could not find the requested resource"
     )
+
+
+async def test_several_values_of_an_object_metric_are_an_error(fake: FakeObjects) -> None:
+    fake.put(APIService, {"metadata": {"name": "v1beta1.custom.metrics.k8s.io", "uid": "a"}})
+    path = f"{CUSTOM}/services/queue/jobs?metricLabelSelector=kind%3Dslow"
+    fake.answers = {path: {"items": [{"value": "4"}, {"value": "9"}]}}
+    (reading,) = await read(fake, {"type": "Object", "object": JOBS})
+    assert "returned 2 results" in reading.error
