@@ -19,6 +19,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import (
     Action,
+    Batch,
     Create,
     Delete,
     Patch,
@@ -59,9 +60,24 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Delete old Jobs, update the status, then create the Job that is due."""
+    """Update the status, create the Job that is due, and delete old Jobs.
+
+    The last two share a batch: a full quota must not stop the deletions, nor a refused deletion the
+    new Job.
+    """
+    pruned = tuple(_prune_history(observed.cronjob, observed.jobs))
+    for action in _follow_schedule(observed):
+        if pruned and isinstance(action, Create):
+            yield Batch((action, *pruned))
+            pruned = ()
+        else:
+            yield action
+    if pruned:
+        yield Batch(pruned)
+
+
+def _follow_schedule(observed: Observed) -> Iterator[Action]:
     owner = observed.cronjob
-    yield from _prune_history(owner, observed.jobs)
     status, events = _updated_status(observed)
     yield from events
     if owner.metadata.deletion_timestamp is not None or owner.spec.suspend:
@@ -233,7 +249,7 @@ def _reference(job: Job) -> ObjectReference:
     )
 
 
-def _prune_history(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
+def _prune_history(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Delete]:
     """Delete finished Jobs beyond the history limits, once the status records their start."""
     finished: dict[str, list[Job]] = {"Complete": [], "Failed": []}
     for job in jobs:
@@ -257,7 +273,7 @@ def _age(job: Job) -> tuple[bool, datetime, str]:
     return start is None, start or _MIN_TIME, job.metadata.name
 
 
-def _delete(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
+def _delete(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Delete]:
     events = WriteEvents(
         owner, "SuccessfulDelete", "Deleted job {name}", "FailedDelete", "Deleted job: {error}"
     )

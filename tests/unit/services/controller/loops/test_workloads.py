@@ -171,6 +171,21 @@ def test_a_cronjob_does_not_catch_up_on_a_schedule_that_it_did_not_have(start):
     cluster.delete(CronJob, "tick")
 
 
+def test_a_cronjob_keeps_its_schedule_while_an_old_job_cannot_be_deleted(start):
+    cluster = start("cronjob")
+    spec = {"schedule": "* * * * *", "jobTemplate": JOB, "failedJobsHistoryLimit": 0}
+    cluster.put(CronJob, "tick", spec=spec)
+    cluster.wait(61)
+    (old,) = cluster.names(Job)
+    cluster.api.refused.add(old)
+    cluster.edit(Job, old, status={"conditions": [{"type": "Failed", "status": "True"}]})
+    cluster.wait(120)
+    assert len(cluster.names(Job)) == 3
+    cluster.api.refused.clear()
+    cluster.wait(120)
+    assert old not in cluster.names(Job)
+
+
 def test_a_paused_deployment_is_scaled_but_not_rolled_out(start):
     def progress():
         conditions = cluster.get(Deployment, "web").status.conditions

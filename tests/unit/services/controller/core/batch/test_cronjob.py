@@ -214,7 +214,7 @@ def test_finished_jobs_beyond_the_history_limits_are_deleted() -> None:
         job(owner, "12:15:00"),
     ]
     result = actions(owner, "12:41:00", *jobs)
-    deleted = [act.obj.metadata.uid for act in result if isinstance(act, Delete)]
+    deleted = [act.obj.metadata.uid for act in result[-1].actions]
     assert deleted == ["of 12:05:00", "of 12:10:00"]
 
 
