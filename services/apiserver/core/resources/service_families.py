@@ -26,7 +26,7 @@ def default(service: Json, old: Json, configured: Sequence[str]) -> Causes:
         return
     has_any_family = is_headless(service) and not spec.get("selector")
     usual = "RequireDualStack" if has_any_family else "SingleStack"
-    policy = spec["ipFamilyPolicy"] = spec.get("ipFamilyPolicy") or usual
+    policy = spec.setdefault("ipFamilyPolicy", usual)
     if causes := [*validate_addresses(spec)] or [
         *_apply_policy(spec, before),
         *_infer(spec, configured),

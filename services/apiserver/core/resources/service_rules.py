@@ -19,11 +19,11 @@ from .probes import validate_port_reference
 HEADLESS = "None"
 TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 FAMILIES = ("IPv4", "IPv6")
+POLICIES = ("Cluster", "Local")
 WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 
 _AFFINITIES = ("ClientIP", "None")
 _AFFINITY_TIMEOUT_MAX_S = 86_400
-_POLICIES = ("Cluster", "Local")
 _FAMILY_POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
 _DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _ADDRESSES_MAX = 2
@@ -123,7 +123,7 @@ def validate_balancer_status(service: Json) -> Causes:
             text = "may not be specified when `ip` is not set"
             yield checks.forbidden(f"{field}.ipMode", text)
         elif mode is not None:
-            yield from checks.one_of(f"{field}.ipMode", mode, ("Proxy", "VIP"))
+            yield from _unset_or_one_of(f"{field}.ipMode", mode, ("Proxy", "VIP"))
         if host:
             yield from checks.named(f"{field}.hostname", host, names.dns1123_subdomain)
             yield from ips.not_an_address(f"{field}.hostname", host)
@@ -131,7 +131,7 @@ def validate_balancer_status(service: Json) -> Causes:
 
 def _validate_external_name(spec: Json) -> Causes:
     for key in ("clusterIPs", "ipFamilies", "ipFamilyPolicy"):
-        if spec.get(key):
+        if spec.get(key) not in (None, []):
             yield checks.forbidden(f"spec.{key}", "may not be set for ExternalName services")
     name = (spec.get("externalName") or "").removesuffix(".")
     yield from checks.required_name("spec.externalName", name, names.dns1123_subdomain)
@@ -179,7 +179,7 @@ def validate_addresses(spec: Json) -> Causes:
             yield checks.not_supported(f"spec.ipFamilies[{index}]", family, FAMILIES)
         if family in families[:index]:
             yield checks.duplicate(f"spec.ipFamilies[{index}]", family)
-    yield from checks.one_of("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES)
+    yield from _unset_or_one_of("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES)
     errors = list(_malformed(cluster_ips, field))
     yield from errors
     if len(cluster_ips) > _ADDRESSES_MAX:
@@ -256,7 +256,7 @@ def _validate_traffic(service: Json) -> Causes:
     spec = trees.members(service, "spec")
     policy, port = spec.get("externalTrafficPolicy"), spec.get("healthCheckNodePort")
     if is_externally_accessible(service):
-        yield from checks.required_one_of("spec.externalTrafficPolicy", policy, _POLICIES)
+        yield from checks.required_one_of("spec.externalTrafficPolicy", policy, POLICIES)
     elif policy:
         text = "may only be set for externally-accessible services"
         yield checks.invalid("spec.externalTrafficPolicy", policy, text)
@@ -267,11 +267,16 @@ def _validate_traffic(service: Json) -> Causes:
         yield checks.invalid("spec.healthCheckNodePort", port, text)
     elif port:  # if unset, it is allocated later
         yield from checks.port("spec.healthCheckNodePort", port)
-    if (internal_policy := spec.get("internalTrafficPolicy")) is not None:
-        yield from checks.required_one_of("spec.internalTrafficPolicy", internal_policy, _POLICIES)
-    distribution = spec.get("trafficDistribution")
-    if distribution is not None and distribution not in _DISTRIBUTIONS:
-        yield checks.not_supported("spec.trafficDistribution", distribution, _DISTRIBUTIONS)
+    for key, supported in (
+        ("internalTrafficPolicy", POLICIES),
+        ("trafficDistribution", _DISTRIBUTIONS),
+    ):
+        yield from _unset_or_one_of(f"spec.{key}", spec.get(key), supported)
+
+
+def _unset_or_one_of(field: str, value: str | None, supported: Sequence[str]) -> Causes:
+    if value is not None and value not in supported:
+        yield checks.not_supported(field, value, supported)
 
 
 def _validate_dual_stack_update(new: Json, old: Json, key: str, single: str) -> Causes:

@@ -12,6 +12,7 @@ from ..rules.checks import Causes
 from . import service_families
 from .service_rules import (
     HEADLESS,
+    POLICIES,
     WITH_NODE_PORTS,
     has_health_port,
     is_externally_accessible,
@@ -129,10 +130,10 @@ class Services(Strategy):
             spec.pop("sessionAffinityConfig", None)
         if is_externally_accessible(obj):
             spec.setdefault("externalTrafficPolicy", "Cluster")
-        if kind == "ExternalName":
-            spec.pop("internalTrafficPolicy", None)
-        else:
+        if kind != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
+        elif spec.get("internalTrafficPolicy") in POLICIES:
+            del spec["internalTrafficPolicy"]
         if kind == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
             for entry in trees.items(obj, "status.loadBalancer.ingress"):
@@ -156,9 +157,11 @@ class Services(Strategy):
             return
         spec, old_spec = trees.ensure(new, "spec"), trees.members(old, "spec")
         if type_of(new) != "ExternalName" and type_of(old) != "ExternalName":
-            for key in ("clusterIP", "clusterIPs", "ipFamilyPolicy"):
+            for key in ("clusterIP", "clusterIPs"):
                 if not spec.get(key):
                     keep(spec, old_spec, key)
+            if spec.get("ipFamilyPolicy") is None:
+                keep(spec, old_spec, "ipFamilyPolicy")
         _sync_cluster_ips(spec, old_spec)
         _drop_disabled_fields(new, old)
         if needs_node_ports(new) and needs_node_ports(old):

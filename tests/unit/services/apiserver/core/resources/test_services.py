@@ -108,6 +108,16 @@ def test_invalid_service_spec_is_rejected(spec: Json, messages: list[str]) -> No
     assert errors(**spec) == [f"spec.{each}" for each in messages]
 
 
+@pytest.mark.parametrize("key", ["ipFamilyPolicy", "internalTrafficPolicy"])
+@pytest.mark.parametrize("spec", [{}, {"type": "ExternalName", "externalName": "a.test"}])
+def test_an_empty_policy_is_not_an_unset_one(key: str, spec: Json) -> None:
+    for found in (
+        errors(**spec, **{key: ""}),
+        update_errors(service(**spec), set_spec(**{key: ""})),
+    ):
+        assert [each.partition(":")[0] for each in found] == [f"spec.{key}"]
+
+
 def test_type_change_drops_fields_that_the_new_type_lacks() -> None:
     load_balancer = service(
         type="LoadBalancer",
@@ -164,6 +174,9 @@ def test_load_balancer_class_is_immutable() -> None:
         ({"hostname": "a.example.com"}, []),
         ({"ip": "here"}, [f'.ip: Invalid value: "here": {NOT_AN_IP}']),
         ({"ipMode": "VIP"}, [".ipMode: Forbidden: may not be specified when `ip` is not set"]),
+        ({"ip": "1.2.3.4", "ipMode": ""}, [
+            '.ipMode: Unsupported value: "": supported values: "Proxy", "VIP"',
+        ]),
         ({"hostname": "1.2.3.4"}, [
             '.hostname: Invalid value: "1.2.3.4": must be a DNS name, not an IP address',
         ]),
