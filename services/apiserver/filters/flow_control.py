@@ -85,9 +85,9 @@ class FlowControl:
         flow = self.flows[flow_schema.name if flow_schema is not None else "catch-all"]
         return self._cache.put(key, flow, size_of(key))
 
-    def width(self, flow: Flow, access: Access) -> int:
-        """Return how many seats a request takes; large lists take more."""
-        if access.verb != "list" or access.name:
+    def width(self, flow: Flow, access: Access, *, has_initial_events: bool = False) -> int:
+        """Return how many seats a request takes; large lists, also those of a watch, take more."""
+        if access.name or not (access.verb == "list" or has_initial_events):
             return 1
         count = self._count_of(access.group, access.resource)
         return max(1, min(flow.level.width_max, -(-count // OBJECTS_PER_SEAT)))

@@ -129,7 +129,8 @@ class Handler:
             return await self._dispatch(request, path, verb, route, user)
         flow = control.flow_of(user, access)
         request.response_headers += flow.headers
-        width = control.width(flow, _with_selectors(access, request))
+        lists = verb == "watch" and request_options.has_initial_events(request.query)
+        width = control.width(flow, _with_selectors(access, request), has_initial_events=lists)
         await control.begin(flow, user, access, width)
         try:
             return await self._dispatch(request, path, verb, route, user)

@@ -32,6 +32,11 @@ def selectors(query: Query) -> Selectors:
     return Selectors(query.text("labelSelector"), query.text("fieldSelector"))
 
 
+def has_initial_events(query: Query) -> bool:
+    """Return whether APF counts a watch as a list."""
+    return query.text("resourceVersion") in ("", "0") or query.flag("sendInitialEvents")
+
+
 def options(request: Request) -> Options:
     """Return the options of a write. Raises BadRequest, Invalid."""
     query = request.query

@@ -120,6 +120,13 @@ async def test_large_list_takes_more_seats_but_leaves_room_for_other_flows(
     assert control.width(control.flow_of(BOB, access), access) == width
 
 
+@pytest.mark.parametrize(("has_initial_events", "width"), [(True, 10), (False, 1)])
+async def test_initial_events_take_a_lists_seats(has_initial_events: bool, width: int) -> None:
+    control, access = FakeServer(1000).control, Access(verb="watch", resource="pods")
+    flow = control.flow_of(BOB, access)
+    assert control.width(flow, access, has_initial_events=has_initial_events) == width
+
+
 @pytest.mark.parametrize("field", ["verb", "group", "resource", "subresource", "namespace", "path"])
 def test_a_cached_flow_is_not_used_for_a_different_request(field: str) -> None:
     control, user = FakeServer(100).control, User("system:kube-scheduler", (AUTHENTICATED,))
