@@ -1,6 +1,6 @@
 """The proxy subresource: forwards HTTP to a pod, a Service or a node.
 
-The node agent connects to the pod's IP. Only endpoints that are not pods are dialed directly.
+The node agent connects to the pod's IP.
 """
 
 import asyncio

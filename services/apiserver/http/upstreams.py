@@ -4,11 +4,13 @@ Source: Kubernetes pkg/registry/core/{pod,service,node}: ResourceLocation.
 """
 
 import random
+from contextlib import suppress
+from dataclasses import replace
 
 import orjson
 
 from pybernetes.contracts import node_agents
-from pybernetes.machinery.errors import Unavailable
+from pybernetes.machinery.errors import NotFound, Unavailable
 from pybernetes.machinery.resource import Json
 
 from ..backends.resolving import Upstream, port_named, ready_endpoints
@@ -41,6 +43,7 @@ class Upstreams:
         return await self._of_service(tree, proxy_name)
 
     async def _of_service(self, service: Json, proxy_name: ProxyName) -> Upstream:
+        """Only pods of its namespace count, so that endpoints cannot point at other hosts."""
         port_name = _port_name(service, proxy_name)
         namespace = trees.namespace_of(service)
         slice_type = self._operations.resources.find("discovery.k8s.io", "v1", "endpointslices")
@@ -51,9 +54,17 @@ class Upstreams:
         )
         slices = (entry.tree() for entry in list_result.items)
         endpoints = ready_endpoints(slices, namespace, port_name, proxy_name.scheme or HTTP)
-        if not endpoints:
-            raise Unavailable(f'no endpoints available for service "{proxy_name.name}"')
-        return self._rng.choice(endpoints)
+        pods = self._operations.resources.find("", "v1", "pods")
+        self._rng.shuffle(endpoints)
+        for endpoint in (each for each in endpoints if each.pod):
+            with suppress(NotFound):
+                pod = orjson.loads(
+                    await self._operations.get(Target(pods, namespace, endpoint.pod))
+                )
+                if endpoint.host in (each["ip"] for each in trees.items(pod, "status.podIPs")):
+                    node, uid = trees.text(pod, "spec.nodeName"), trees.text(pod, "metadata.uid")
+                    return replace(endpoint, node=node, pod_uid=uid)
+        raise Unavailable(f'no endpoints available for service "{proxy_name.name}"')
 
 
 def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:

@@ -154,6 +154,27 @@ async def test_every_method_is_proxied_with_path_query_and_body(
             }
 
 
+async def test_a_service_is_proxied_only_to_a_pod_that_has_the_endpoints_address(
+    api: ApiServerProcess, port: int
+) -> None:
+    services = "/api/v1/namespaces/default/services"
+    slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+    async with fake_node(api, ForwardingAgent(), pod_ip="192.0.2.5") as pod:
+        for name, target, address, status in (
+            ("its-pod", pod, "192.0.2.5", 200),
+            ("other-address", pod, "192.0.2.6", 503),
+            ("no-pod", "missing", "192.0.2.5", 503),
+        ):
+            metadata = {"name": name, "labels": {"kubernetes.io/service-name": name}}
+            endpoint = {"addresses": [address], "nodeName": NODE.rpartition("/")[2]}
+            endpoint["targetRef"] = {"kind": "Pod", "name": target}
+            content = {"addressType": "IPv4", "endpoints": [endpoint], "ports": [{"port": port}]}
+            api.request("POST", slices, {"metadata": metadata, **content})
+            api.request("POST", services, {"metadata": metadata, "spec": {"ports": [{"port": 80}]}})
+            response, _ = await send_request(api, "GET", f"{services}/{name}/proxy/")
+            assert response.status == status
+
+
 async def test_node_proxy_without_a_port_targets_the_kubelet_api(
     api: ApiServerProcess, proxy_path: str
 ) -> None:
