@@ -77,7 +77,8 @@ class Emulation:
             for name, edit in map(EDITS.__getitem__, lists.get("edits", ())):
                 self._edits[name].append((feature.name, edit))
             # the API server itself sets some fields, so unknown ones are dropped too
-            for entry in (*lists.get("drops", ()), *lists.get("fields", ())):
+            later = lists.get("drops35", ()) if release.minor >= 35 else ()
+            for entry in (*lists.get("drops", ()), *later, *lists.get("fields", ())):
                 name, _, field = entry.rpartition(".")
                 self._edits[name].append((feature.name, dropping(field)))
         names = release.without("rules")

@@ -22,12 +22,21 @@ def listed(*keys):
 
 def test_the_table_names_only_what_exists():
     fields = {f"{type_.name}.{name}" for type_ in scheme.load().types for name in type_.fields}
-    entries = listed("fields", "drops", "required", "optional", "values")
+    entries = listed("fields", "drops", "drops35", "required", "optional", "values")
     assert {entry.partition("=")[0] for entry in entries} - fields == set()
     assert (listed("edits"), listed("rules")) == ({*EDITS}, {*RULES, *UPDATE_RULES})
     keys = {key for feature in FEATURES for key in feature.lists}
     header = release_table.PATH.read_text().partition("\n\n")[0]
     assert {key for key in keys if f" {key}" not in header} == set()
+
+
+@pytest.mark.parametrize(("minor", "is_kept"), [(34, True), (35, False)])
+def test_device_tolerations_are_dropped_from_1_35_on_while_their_gate_is_off(minor, is_kept):
+    loaded, exactly = scheme.load(), {"tolerations": [{"operator": "Exists"}]}
+    claims = loaded.by_plural("resource.k8s.io", "v1", "resourceclaims")
+    claim = {"spec": {"devices": {"requests": [{"exactly": exactly}]}}}
+    Emulation(Release(minor), loaded.types).drop(claims, claim)
+    assert ("tolerations" in exactly) is is_kept
 
 
 @pytest.mark.sampled
