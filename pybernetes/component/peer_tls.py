@@ -38,7 +38,7 @@ class PeerTls:
         if is_insecure:
             context = insecure_context()
         elif ca_pem:
-            context, self._bundle = trusting(ca_pem)
+            context, self._bundle = trusting(ca_pem, only_cas=True)
         else:
             context = client_context()
         self._openssl = self._preferred = self._prepared(context)

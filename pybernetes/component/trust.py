@@ -24,6 +24,8 @@ HOST_BUNDLES: Final = (
     "/etc/ssl/cert.pem",  # Alpine
 )
 HOST_DIRECTORIES: Final = "/etc/ssl/certs:/etc/pki/tls/certs"
+_KEY_USAGE, _BASIC_CONSTRAINTS = b"\x06\x03\x55\x1d\x0f", b"\x06\x03\x55\x1d\x13"
+"""The extensions' object identifiers, in DER."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,20 +55,29 @@ def client_context(*, ca_file: str | Path | None = None) -> ssl.SSLContext:
     return context
 
 
-def trusting(pem: bytes) -> tuple[ssl.SSLContext, list[bytes]]:
+def trusting(pem: bytes, *, only_cas: bool = False) -> tuple[ssl.SSLContext, list[bytes]]:
     """Return a context that trusts a bundle, and the bundle's certificates.
 
-    As in Go, malformed certificates are skipped. Raises SSLError if none is left.
+    As in Go, malformed certificates are skipped. Raises SSLError if none is left. With `only_cas`,
+    the context leaves out those that only OpenSSL takes for CAs.
     """
     context, loaded = _verifying_context(), []
     for certificate in dict.fromkeys(certificates_in(pem)):
-        with suppress(ssl.SSLError, UnicodeError):
-            context.load_verify_locations(cadata=certificate.decode("ascii"))
+        with suppress(ssl.SSLError, ValueError):
+            text = certificate.decode("ascii")
+            is_left_out = only_cas and _has_only_key_usage(text)
+            (_verifying_context() if is_left_out else context).load_verify_locations(cadata=text)
             loaded.append(certificate)
     if not loaded:
         text = "unable to load root certificates: unable to parse bytes as PEM block"
         raise ssl.SSLError(ssl.SSL_ERROR_SSL, text)
     return context, loaded
+
+
+def _has_only_key_usage(pem: str) -> bool:
+    """Go requires basicConstraints of a CA; to OpenSSL, a key usage can stand in for them."""
+    der = ssl.PEM_cert_to_DER_cert(pem)
+    return _KEY_USAGE in der and _BASIC_CONSTRAINTS not in der
 
 
 def _verifying_context() -> ssl.SSLContext:

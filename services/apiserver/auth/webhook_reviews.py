@@ -3,11 +3,10 @@
 import asyncio
 from typing import Final
 
-import orjson
-
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.machinery.resource import Json
 
+from ..backends.webhooks import responses
 from ..core import trees
 from ..core.webhooks import replies
 
@@ -20,7 +19,7 @@ async def send_review(remote: Remote, url: str, review: Json, wait_s: float = BA
     """Send a review and return its status, retrying transient errors. Raises RemoteError."""
     raw = await _post(remote, url, review, wait_s)
     try:
-        return trees.members(replies.parse(orjson.loads(raw), review["kind"]), "status")
+        return trees.members(replies.parse(responses.load(raw), review["kind"]), "status")
     except ValueError as error:
         raise RemoteError(f"{url}: invalid response: {error}") from None
 

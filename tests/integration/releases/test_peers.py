@@ -308,8 +308,8 @@ def test_oidc_claims(servers, peer):
     def outcome(session, changes):
         return authenticated(session, signed(edited(claims, changes)))
 
-    # Differs: we refuse a null username, which Kubernetes reads as "", and accept a null `iat`.
-    documented = {(("sub",), "null"), (("iat",), "null")}
+    # Differs: we refuse a null username, which Kubernetes reads as "".
+    documented = {(("sub",), "null")}
     cases = [each for each in edits(claims, SEED, PAIRS) if documented.isdisjoint(each)]
     assert differences(servers, cases, outcome) == {}
 
@@ -402,7 +402,7 @@ def test_certificate_chains(servers):
 def is_documented(oddities, has_intermediate, is_accepted):
     """Whether docs/differences.md explains our verdict on a chain."""
     if is_accepted:
-        return "ca:no-constraints" in oddities
+        return False
     is_issuer_sent = has_intermediate and not {"bundle:issuer", "bundle:leaf"} & {*oddities}
     only_openssl_decides = is_issuer_sent or "ca:permits-name" in oddities
     return only_openssl_decides and not OPENSSL_REFUSES.isdisjoint(oddities)

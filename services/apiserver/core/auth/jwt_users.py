@@ -33,6 +33,8 @@ def check_standard_claims(issuer: Issuer, claims: Any, now_s: float) -> None:
     """Raise ValueError unless a JWT is from an issuer, for one of its audiences, and current."""
     standard = unmarshal(claims, _STANDARD, folds_case=True)
     expires_s, starts_s, _ = (_seconds(standard, claim) for claim in ("exp", "nbf", "iat"))
+    if claims and claims.get("iat", 0) is None:
+        raise ValueError("iat: not a number")
     if standard.get("iss") != issuer.url:
         raise ValueError(f'oidc: id token issued by a different provider, expected "{issuer.url}"')
     audiences = _strings(standard.get("aud"))

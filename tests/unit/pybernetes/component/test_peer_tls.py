@@ -45,6 +45,13 @@ async def test_what_go_refuses_is_refused_before_a_request_is_sent(oddity: str) 
     assert "certificate verify failed" in await outcome(server, PeerTls(bundle))
 
 
+async def test_a_ca_needs_basic_constraints() -> None:
+    server, bundle = chain(["ca:no-constraints"], has_intermediate=False)
+    assert "certificate verify failed" in await outcome(server, PeerTls(bundle))
+    server, bundle = chain(["leaf:no-constraints", "bundle:leaf"], has_intermediate=False)
+    assert await outcome(server, PeerTls(bundle)) == ""
+
+
 @pytest.mark.parametrize(
     ("oddities", "expected"),
     [

@@ -15,6 +15,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.errors import ApiError, Forbidden, Internal, Unavailable
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.services.apiserver.backends.agents import Nodes
+from pybernetes.services.apiserver.backends.webhooks import responses
 from pybernetes.services.apiserver.backends.webhooks.calls import SERVICES
 from pybernetes.services.apiserver.backends.webhooks.client import Webhooks
 from pybernetes.services.apiserver.core.watching.entry import Entry
@@ -115,6 +116,11 @@ async def test_errors_are_worded_as_in_kubernetes(server: WebhookServer, bundle:
     await client.close()
 
 
+@pytest.mark.parametrize("body", [b'{"a": "b\xff"}', 'a: "b\ufffd"'.encode()])
+def test_a_response_may_be_yaml_or_have_invalid_utf8(body: bytes) -> None:
+    assert responses.read(200, "text/plain", body) == {"a": "b\ufffd"}
+
+
 @pytest.mark.parametrize(
     ("response", "kind", "expected"),
     [
@@ -123,7 +129,8 @@ async def test_errors_are_worded_as_in_kubernetes(server: WebhookServer, bundle:
         ((404, {}), ApiError, "the server could not find the requested resource"),
         ((500, {"kind": "Status", "reason": "Forbidden", "message": "no"}), Forbidden, "no"),
         ("", Unavailable, "0-length response with status code: 200 and content type: text/plain"),
-        ("hello", Unavailable, "json parse error: invalid character 'h' looking for beginning"),
+        ("hello", Unavailable, "json parse error: json: cannot unmarshal string"),
+        ("{hello", Unavailable, "json parse error: invalid character 'h' looking for beginning"),
         ([], Unavailable, "json: cannot unmarshal array"),
     ],
 )

@@ -5,7 +5,11 @@ from typing import Any
 import pytest
 
 from pybernetes.services.apiserver.core.auth.jwt_settings import Mapping, read
-from pybernetes.services.apiserver.core.auth.jwt_users import JwtUser, user_of
+from pybernetes.services.apiserver.core.auth.jwt_users import (
+    JwtUser,
+    check_standard_claims,
+    user_of,
+)
 
 URL = "https://issuer.example"
 
@@ -195,3 +199,11 @@ def test_token_with_unusable_claims_is_refused(changes, claims, expected) -> Non
 def test_null_extra_claim_is_left_out() -> None:
     (parsed,), _ = read({"jwt": [authenticator(**extra("a.b/c"))]}, FakeExpression, [])
     assert user_of(parsed, {"sub": "jane", "a": None}) == JwtUser("jane", "", (), {})
+
+
+def test_of_the_times_only_nbf_may_be_null() -> None:
+    (parsed,), _ = read({"jwt": [authenticator()]}, FakeExpression, [])
+    claims = {"iss": URL, "aud": "kubernetes", "exp": 9, "nbf": None}
+    check_standard_claims(parsed, claims, 5)
+    with pytest.raises(ValueError, match="iat: not a number"):
+        check_standard_claims(parsed, {**claims, "iat": None}, 5)
