@@ -110,13 +110,11 @@ async def start(
     resources.push_async_callback(etcd.close)
     worker = join(caches)
     await _load(caches, tasks)
-
     reader, watches = Reader(etcd, caches), Watches(caches, worker)
     resources.push_async_callback((nodes := Nodes(served, reader, tls)).close)
     resources.push_async_callback((webhooks := Webhooks(caches.of, nodes, clock, rng)).close)
 
-    allocation = _allocation(config, caches, clock, ids)
-    transactor = Transactor(etcd, caches, allocation, Leases(etcd, clock), worker)
+    transactor = _transactor(config, etcd, caches, worker, clock, ids)
     rules = optional.emulation(served), config.ip_families
     bare = Registry(transactor, clock, ids, None, *rules)
     bootstrap = _bootstrap(config, served, bare, caches, clock)  # its writes skip admission
@@ -135,7 +133,7 @@ async def start(
     )
     roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
     cidr = partial(ensure_default_cidr, served, bare, caches, clock, config.service_cidrs)
-    repair = Repair(etcd, caches, allocation, bootstrap, clock)
+    repair = Repair(etcd, caches, transactor.allocation, bootstrap, clock)
     seed = partial(_create_system_objects, cidr, repair, roles, bootstrap, served, caches, tasks)
     await (compacting_if_full(etcd, reader.forget, seed) if config.compacts else seed())
 
@@ -245,14 +243,17 @@ async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
     await caches.reached(caches.newest, timeout_s=None)
 
 
-def _allocation(config: Config, caches: Caches, clock: Clock, ids: Ids) -> Allocation:
+def _transactor(
+    config: Config, etcd: Etcd, caches: Caches, worker: Worker, clock: Clock, ids: Ids
+) -> Transactor:
     avoided = (
         ""
         if config.release.serves("networking.k8s.io", "ipaddresses")
         else config.load_balancer_cidr
     )
     ranges = (lambda: ready_cidrs(caches), NodePorts(*config.node_ports), avoided)
-    return Allocation(*ranges, clock=clock, ids=ids)
+    allocation = Allocation(*ranges, clock=clock, ids=ids)
+    return Transactor(etcd, caches, allocation, Leases(etcd, clock), worker)
 
 
 def _supervise(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:

@@ -7,7 +7,7 @@ the result is stored in the resource's storage version.
 from collections.abc import Callable, Sequence
 from dataclasses import field, replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import orjson
 
@@ -497,5 +497,4 @@ async def _served_json(outcome: Outcome, served: ResourceType) -> bytes:
 
 
 def _copy(tree: Json) -> Json:
-    copied: Json = orjson.loads(orjson.dumps(tree))
-    return copied
+    return cast(Json, orjson.loads(orjson.dumps(tree)))

@@ -106,7 +106,7 @@ class Transactor:
         self._etcd = etcd
         self._leases = leases
         self._caches = caches
-        self._allocation = allocation
+        self.allocation = allocation
 
     async def write(
         self,
@@ -191,7 +191,7 @@ class Transactor:
         if _allocates(resource):
             new = orjson.loads(orjson.dumps(new))
             with suppress(ApiError):  # the write raises it, once the store has confirmed it
-                self._allocation.allocate(old, new, *self._claims())
+                self.allocation.allocate(old, new, *self._claims())
         return new
 
     def _claims(self) -> tuple[Container[str], ...]:
@@ -247,7 +247,7 @@ class Transactor:
             old = state.found.tree() if state.found else None
             # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
-            self._allocation.extend(transaction, old, new, *self._claims(), state.taken)
+            self.allocation.extend(transaction, old, new, *self._claims(), state.taken)
             if new is None:  # as in Kubernetes, its Endpoints are deleted with it
                 key = paths.key(_ENDPOINTS, state.namespace, trees.name_of(old))
                 found = self._caches.of(_ENDPOINTS).get(key)

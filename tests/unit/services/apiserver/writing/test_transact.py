@@ -112,7 +112,7 @@ class World:
     def __init__(self, cidr: str = "10.0.0.0/24") -> None:
         self.store = FakeStore()
         self.caches = FakeCaches(self.catch_up)
-        self.allocation = allocation = Allocation(
+        allocation = Allocation(
             lambda: (cidr,),
             NodePorts(30000, 30003),
             clock=FakeClock(),
@@ -395,7 +395,7 @@ async def test_repair_restores_missing_claims_and_releases_unused_ones_later(wor
     await world.seed(IP_ADDRESSES, tree(IP_ADDRESSES, "10.9.9.9"))  # of another manager
     before = {*world.store.data}
     del world.store.data[address_key(kept["spec"]["clusterIP"])]
-    repair = Repair(world.store, world.caches, world.allocation, None, FakeClock())
+    repair = Repair(world.store, world.caches, world.transactor.allocation, None, FakeClock())
     for expected in (before, needed | {address_key("10.9.9.9")}):
         world.catch_up()
         await repair.reconcile()
