@@ -3,8 +3,12 @@
 Source: Kubernetes component-helpers/scheduling/corev1/nodeaffinity.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Protocol
+
+_INTEGER = re.compile(r"[0-9]{1,19}")
+"""An integer that is a valid label value; `int` also accepts signs and underscores."""
 
 
 class Requirement(Protocol):
@@ -55,8 +59,7 @@ def _holds(requirement: Requirement, labels: Mapping[str, str]) -> bool:
 
 
 def _compares(label_value: str, operator: str, bound: str) -> bool:
-    try:
-        difference = int(label_value) - int(bound)
-    except ValueError:
+    if not (_INTEGER.fullmatch(label_value) and _INTEGER.fullmatch(bound)):
         return False
+    difference = int(label_value) - int(bound)
     return difference > 0 if operator == "Gt" else difference < 0

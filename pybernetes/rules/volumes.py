@@ -142,12 +142,13 @@ def best_match(
     volumes: Iterable[V],
     *,
     only_reserved: bool = False,
+    by_size: bool = False,
     is_reachable: Callable[[V], bool] = lambda _volume: True,
 ) -> V | None:
     """Return the best PV for a PVC: one pre-bound to it, or the smallest that fits.
 
-    PVs with fewer access modes come first. Ties are ordered differently for each PVC, so that
-    concurrent PVCs do not all choose the same PV.
+    PVs with fewer access modes come first, unless `by_size`. Ties are ordered differently for each
+    PVC, so that concurrent PVCs do not all choose the same PV.
 
     Differs: Kubernetes' binder prefers a free PV to a pre-bound one that has more access modes.
     """
@@ -174,7 +175,8 @@ def best_match(
             and is_reachable(volume)
         ):
             order = crc32(f"{claim.metadata.uid}/{matched_pv.metadata.name}".encode())
-            rank = (len(matched_pv.spec.access_modes), capacity(matched_pv), order)
+            modes = 0 if by_size else len(matched_pv.spec.access_modes)
+            rank = (modes, capacity(matched_pv), order)
             candidates.append((rank, volume))
     return min(candidates, key=lambda each: each[0])[1] if candidates else None
 
@@ -190,6 +192,7 @@ def is_allowed(topologies: Iterable[Any], node_labels: Mapping[str, str]) -> boo
     return not terms or any(
         all(node_labels.get(each.key) in each.values for each in term.match_label_expressions)
         for term in terms
+        if term.match_label_expressions
     )
 
 

@@ -31,9 +31,8 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
         name = each.scheduler_name or config.scheduler_name
         named_settings = msgspec.structs.replace(each, scheduler_name=name)
         try:
-            profiles.append(
-                profile_of(cluster, named_settings, dict(_out_of_tree(named_settings)), ignored)
-            )
+            plugins = dict(_out_of_tree(named_settings))
+            profiles.append(profile_of(cluster, named_settings, plugins, ignored, config.release))
         except ValueError as error:
             raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
     return tuple(profiles)

@@ -92,6 +92,12 @@ def pod(rng: Random, name: str) -> Json:
         container["ports"] = [{"containerPort": 80, "hostPort": rng.choice((8080, 8081))}]
     spec: Json = {"containers": [container]}
     if rng.random() < 0.1:
+        spec["containers"].append({"name": "idle", "image": "small"})
+        spec["resources"] = {"requests": {"cpu": "1100m"}}
+    if rng.random() < 0.1:
+        disk = {"targetPortal": "192.0.2.1", "iqn": "iqn.2020-01.com.example:disk", "lun": 0}
+        spec["volumes"] = [{"name": "disk", "iscsi": disk | {"readOnly": rng.random() < 0.5}}]
+    if rng.random() < 0.1:
         spec["nodeSelector"] = {DISK: rng.choice(("ssd", "hdd"))}
     if rng.random() < 0.3:
         spec["tolerations"] = [_toleration(rng) for _ in range(rng.randrange(1, 3))]
@@ -144,7 +150,13 @@ def _node_affinity(rng: Random) -> tuple[Json, list[Json]]:
         )
     )
     term = {"matchExpressions": [expression]}
-    return {"nodeSelectorTerms": [term]}, [{"weight": rng.randrange(1, 101), "preference": term}]
+    preferred = [{"weight": rng.randrange(1, 101), "preference": each} for each in (term, {})]
+    if rng.random() < 0.3:
+        names = [f"node-{rng.randrange(12)}" for _ in range(rng.choice((1, 1, 2)))]
+        term["matchFields"] = [
+            {"key": "metadata.name", "operator": "In", "values": [name]} for name in names
+        ]
+    return {"nodeSelectorTerms": [term]}, preferred[: rng.randrange(1, 3)]
 
 
 def _pod_affinity(rng: Random) -> tuple[list[Json], list[Json]]:

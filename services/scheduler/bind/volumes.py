@@ -110,6 +110,7 @@ class VolumeBinder:
                     "namespace": meta.namespace,
                     "name": meta.name,
                     "uid": meta.uid,
+                    "resourceVersion": meta.resource_version,
                 }
             },
         }

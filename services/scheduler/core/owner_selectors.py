@@ -61,7 +61,7 @@ class OwnerSelectors:
             if service.matches(meta.labels)
         ]
         for owner in meta.owner_references:
-            if owner.controller:
+            if owner.controller and owner.api_version in ("v1", "apps/v1"):
                 key = owner.kind, meta.namespace, owner.name
                 selectors.append(self._controllers.get(key, labels.EVERYTHING))
         requirements = dict.fromkeys(

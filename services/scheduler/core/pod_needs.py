@@ -32,6 +32,8 @@ class PodNeeds:
     requests: Amounts
     counted: Amounts
     """The requests for scoring, with non-zero defaults for missing ones."""
+    of_containers: Amounts
+    """Like `counted`, but without pod-level requests."""
     host_ports: frozenset[HostPort]
 
 
@@ -45,9 +47,14 @@ def needs_of(spec: PodSpec) -> PodNeeds:
     needs = _cache.get(key)
     if needs is None:
         sidecars = [each for each in spec.init_containers if resources.is_sidecar(each)]
+        requests, defaults = resources.requested(spec), resources.DEFAULT_REQUESTS
+        of_containers = resources.requested(replace(spec, resources=None), defaults)
+        if spec.resources is not None and spec.resources.requests:
+            defaults = {name: each for name, each in defaults.items() if name not in requests}
         needs = PodNeeds(
-            capped(resources.requested(spec)),
-            capped(resources.requested(spec, resources.DEFAULT_REQUESTS)),
+            capped(requests),
+            capped(resources.requested(spec, defaults)),
+            capped(of_containers),
             occupied_by(port for each in (*spec.containers, *sidecars) for port in each.ports),
         )
         _cache.put(key, needs)
@@ -61,6 +68,11 @@ def held_spec(pod: Pod) -> PodSpec:
     resize will never be applied, so its desired requests do not count.
     """
     spec, status = pod.spec, pod.status
+    if spec.resources is not None and status.resources is not None:
+        desired = spec.resources.requests
+        largest = _largest(desired, [status.resources.requests, status.allocated_resources], pod)
+        requests = {name: largest.get(name, "0") for name in desired}
+        spec = replace(spec, resources=ResourceRequirements(requests=requests))
     if not status.container_statuses:
         return spec
     statuses = (*status.init_container_statuses, *status.container_statuses)
@@ -70,7 +82,10 @@ def held_spec(pod: Pod) -> PodSpec:
             if actual.name == each.name and actual.resources is not None:
                 sizes = [actual.resources.requests, actual.allocated_resources]
                 if not sizes[0] == (sizes[1] or sizes[0]) == each.resources.requests:
-                    held[each.name] = _with_largest(each, sizes, pod)
+                    largest = _largest(each.resources.requests, sizes, pod)
+                    held[each.name] = replace(
+                        each, resources=ResourceRequirements(requests=largest)
+                    )
     if not held:
         return spec
     return replace(
@@ -80,13 +95,12 @@ def held_spec(pod: Pod) -> PodSpec:
     )
 
 
-def _with_largest(container: Container, sizes: list[dict[str, str]], pod: Pod) -> Container:
+def _largest(desired: dict[str, str], sizes: list[dict[str, str]], pod: Pod) -> dict[str, str]:
     conditions = ((each.type, each.reason) for each in pod.status.conditions)
     if ("PodResizePending", "Infeasible") not in conditions:
-        sizes = [*sizes, container.resources.requests]
+        sizes = [*sizes, desired]
     requests = (request for size in sizes for request in size.items())
-    largest = dict(sorted(requests, key=lambda request: quantity.parse(request[1])))
-    return replace(container, resources=ResourceRequirements(requests=largest))
+    return dict(sorted(requests, key=lambda request: quantity.parse(request[1])))
 
 
 def capped(amounts: Amounts) -> Amounts:

@@ -12,6 +12,7 @@ from typing import TypeVar
 from pybernetes.primitives.dataclass import dataclass
 
 from .framework import NodeInfo, PodInfo, Profile, Rejection
+from .plugins.node_affinity import NOT_NAMED, named_nodes
 
 V = TypeVar("V")
 
@@ -137,8 +138,15 @@ def schedule(
     for prefilter in profile.prefilters:
         if rejected := prefilter.prefilter(pod):
             return Unschedulable({node.name: rejected for node in nodes}, is_for_all=True)
+    named = named_nodes(pod, profile)
     rejections = {
-        node.name: rejected for node in nodes if (rejected := run_filters(pod, node, profile))
+        node.name: rejected
+        for node in nodes
+        if (
+            rejected := NOT_NAMED
+            if named and node.name not in named
+            else run_filters(pod, node, profile)
+        )
     }
     feasible = [node for node in nodes if node.name not in rejections]
     if not feasible:

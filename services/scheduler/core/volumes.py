@@ -7,6 +7,7 @@ Source: kube-scheduler plugins/volumebinding/binder.go.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
@@ -112,6 +113,10 @@ class Volumes:
                     return NO_VOLUME
                 if not matches_node_affinity(volume, node):
                     return NODE_CONFLICT
+        return self.plan_unbound(pod, node)
+
+    def plan_unbound(self, pod: Pod, node: NodeInfo) -> Plan | str:
+        """Like `plan`, but without checking the PVCs that are bound already."""
         bindings: dict[str, tuple[PersistentVolume, PersistentVolumeClaim]] = {}
         provisions = []
         for pvc in sorted(self._unbound(pod), key=volumes.requested):
@@ -217,19 +222,19 @@ class Volumes:
         """
         drivers: dict[str, str] = {}
         for pvc in self._claims(pod):
-            if pvc.spec.volume_name:
+            if pvc.spec.volume_name in self.volumes:
                 drivers |= self.drivers_by_name((pvc.spec.volume_name,))
             elif (storage_class := self.classes.get(volumes.class_of(pvc))) is not None:
                 drivers[key_of(pvc)] = storage_class.provisioner
         return drivers
 
     def drivers_by_name(self, names: Iterable[str]) -> dict[str, str]:
-        """Return the CSI driver of each named PV that has one."""
+        """Return the driver of each named CSI volume, by driver and volume handle."""
         pvs = (self.volumes.get(name) for name in names)
         return {
-            volume.metadata.name: volume.spec.csi.driver
+            f"{csi.driver}^{csi.volume_handle}": csi.driver
             for volume in pvs
-            if volume is not None and volume.spec.csi is not None
+            if volume is not None and (csi := volume.spec.csi) is not None
         }
 
     def _claims(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
@@ -265,9 +270,8 @@ class Volumes:
         available = [
             free[name] for name in free if name not in reserved and name not in self._assumed_claims
         ]
-        return volumes.best_match(
-            pvc, available, is_reachable=lambda volume: matches_node_affinity(volume, node)
-        )
+        is_reachable = partial(matches_node_affinity, node=node)
+        return volumes.best_match(pvc, available, is_reachable=is_reachable, by_size=True)
 
     def _provisioning_error(self, pvc: PersistentVolumeClaim, node: NodeInfo) -> str:
         """Return why a PVC cannot be provisioned for a node; empty if it can."""

@@ -1,8 +1,9 @@
 """Our scheduler matches kube-scheduler's decisions and reasons for the same nodes and pods."""
 
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from functools import cached_property
+from functools import cache, cached_property
 from random import Random
 from typing import Any
 
@@ -11,6 +12,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
+from pybernetes.machinery import releases
 from pybernetes.services.scheduler.core.cluster import COLUMNS_MIN, Cluster
 from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
@@ -27,6 +29,13 @@ KUBE_SCHEDULER = program()
 pytestmark = pytest.mark.needs("kube-scheduler")
 PODS = 40
 KIND = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
+
+
+@cache
+def release() -> releases.Release:
+    """Return kube-scheduler's release."""
+    version = subprocess.check_output([KUBE_SCHEDULER, "--version"], text=True).split()[1]
+    return releases.Release(int(version.split(".")[1]))
 
 
 def custom_config() -> Any:
@@ -65,7 +74,7 @@ class World:
         self.api, self._start, self.rng = api, start, rng
         self.cluster = Cluster()
         (settings,) = settings_of({**KIND, **file})[0].profiles
-        self.profile = profile_of(self.cluster, settings)
+        self.profile = profile_of(self.cluster, settings, release=release())
         for name in generated.NAMESPACES:
             labels = self.request("GET", f"/api/v1/namespaces/{name}")["metadata"]["labels"]
             self.cluster.counts.set_namespace(name, labels)

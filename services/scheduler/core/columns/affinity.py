@@ -47,4 +47,4 @@ class InterPodAffinityForm:
             total += weight * at_nodes(tally, key, table)[rows]
         minimum = total.min()
         spread = total.max() - minimum
-        return SCORE_MAX * (total - minimum) // spread if spread else 0
+        return (SCORE_MAX * ((total - minimum) / spread)).astype(np.int64) if spread else 0

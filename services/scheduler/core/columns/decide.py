@@ -16,6 +16,7 @@ from ..cluster import Cluster
 from ..framework import Filter, NodeInfo, PodInfo, Profile, Rejection
 from ..nominations import Nominations
 from ..optional_methods import concerns
+from ..plugins.node_affinity import NOT_NAMED, named_nodes
 from ..schedule import Assigned, SameForAll, Unschedulable
 from .form import form_of
 from .nominated import nominated
@@ -23,6 +24,7 @@ from .resources import FitForm
 from .results import FilterResults, Rejections, Totals
 from .table import Ints, Scores, Table
 from .unschedulable_cache import UnschedulableCache
+from .volumes import VolumeBindingForm
 
 FEASIBLE_NODES_MIN = 100
 """The feasible nodes to find when a plugin runs per node. Source: minFeasibleNodesToFind."""
@@ -60,6 +62,8 @@ class Columns:
             if rejection := prefilter.prefilter(pod):
                 return Unschedulable(SameForAll(table.names, rejection), is_for_all=True)
         filtered = FilterResults(len(table))
+        if named := named_nodes(pod, profile):
+            filtered.reject(table.other_than(named), NOT_NAMED)
         per_node = self._filter_vectorised(pod, profile.filters, filtered)
         vectorised_count = len(filtered.reasons)
         self._filter_nominated(pod, profile, nominations, filtered)
@@ -109,10 +113,12 @@ class Columns:
         """Run the vectorised filters; return the filters that must still run per node."""
         per_node = []
         for plugin in filters:
-            form = self._form(plugin)
+            form, before = self._form(plugin), len(filtered.reasons)
             is_done = form is not None and form.reject(pod, self.table, filtered)
             if not is_done and concerns(plugin, pod):
-                per_node.append(_PerNodeFilter(plugin, len(filtered.reasons) - 1))
+                # unbound PVCs add reasons to the nodes that bound ones rejected
+                after = before if isinstance(form, VolumeBindingForm) else len(filtered.reasons)
+                per_node.append(_PerNodeFilter(plugin, after - 1))
         return per_node
 
     def _filter_nominated(

@@ -20,8 +20,7 @@ class DynamicResourcesForm:
             return True
         if (device_nodes := self._plugin.device_nodes(pod)) is not None:
             nodes, resources = device_nodes
-            lacking = np.ones(len(table), np.bool_)
-            lacking[[row for row in map(table.row, nodes) if row >= 0]] = False
+            lacking = table.other_than(nodes)
             for name in resources:
                 lacking &= table.allocatable(name) == 0
             for row in np.flatnonzero(lacking)[:1].tolist():

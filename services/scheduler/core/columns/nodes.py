@@ -27,10 +27,7 @@ class NodeNameForm:
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject all other nodes if the pod sets spec.nodeName."""
         if node_name := pod.pod.spec.node_name:
-            others = np.ones(len(table), np.bool_)
-            if (row := table.row(node_name)) >= 0:
-                others[row] = False
-            filtered.reject(others, OTHER_NODE)
+            filtered.reject(table.other_than([node_name]), OTHER_NODE)
         return True
 
 
@@ -57,11 +54,7 @@ class NodeAffinityForm:
         total = np.zeros(len(rows), np.int64)
         for affinity in affinities:
             for each in affinity.preferred_during_scheduling_ignored_during_execution:
-                term = each.preference
-                if each.weight and not (term.match_expressions or term.match_fields):
-                    total += each.weight
-                elif each.weight:
-                    total += each.weight * match_term(term, table)[rows]
+                total += each.weight * match_term(each.preference, table)[rows]
         max_score = total.max()
         return SCORE_MAX * total // max_score if max_score else total
 

@@ -8,8 +8,8 @@ import numpy as np
 from pybernetes.rules.pod_resources import ALWAYS_SCORED, PODS
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo, Rejection
-from ..plugins.balanced_allocation import BalancedAllocation
-from ..plugins.node_resources import NodeResourcesFit, interpolate
+from ..plugins.balanced_allocation import HALF, BalancedAllocation
+from ..plugins.node_resources import NodeResourcesFit, interpolate, scored_requests
 from ..settings.arguments import ScoringStrategy
 from .nominated import none_nominated
 from .results import FilterResults
@@ -74,7 +74,8 @@ class FitForm:
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the weighted average of the resources' scores."""
-        requested = tuple(pod.counted.get(each.name, 0) for each in self._strategy.resources)
+        scored = scored_requests(pod)
+        requested = tuple(scored.get(each.name, 0) for each in self._strategy.resources)
         vectorised, one = partial(self._scores, requested, table), partial(self._plugin.score, pod)
         return table.computed((self, requested), vectorised, one)[rows]
 
@@ -123,18 +124,28 @@ class BalancedForm:
         return table.computed((self, requested), vectorised, one)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
-        shares = []
+        before, after = [], []
         for name, requested in zip(self._resources, amounts, strict=True):
             if not requested and name not in ALWAYS_SCORED:
                 continue
-            allocatable = table.allocatable(name)[rows]
-            used = table.requested(name)[rows] + requested
-            shares.append((allocatable > 0, np.minimum(1.0, used / np.maximum(allocatable, 1))))
-        return ((1 - _deviation(shares)) * SCORE_MAX).astype(np.int64)
+            allocatable, used = table.allocatable(name)[rows], table.requested(name)[rows]
+            has_resource, total = allocatable > 0, np.maximum(allocatable, 1)
+            before.append((has_resource, np.minimum(1.0, used / total)))
+            after.append((has_resource, np.minimum(1.0, (used + requested) / total)))
+        if not self._plugin.scores_gain:
+            return _balance(after)
+        return HALF + (HALF + _balance(after) - _balance(before)) // 2
+
+
+def _balance(shares: Sequence[tuple[Flags, Floats]]) -> Ints:
+    return ((1 - _deviation(shares)) * SCORE_MAX).astype(np.int64)
 
 
 def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
     """Return each node's standard deviation of utilization, over the resources that it has."""
+    if len(shares) <= 2:
+        (has_first, first), (has_last, last) = shares[0], shares[-1]
+        return np.where(has_first & has_last, np.abs(first - last) / 2, 0.0)
     size = len(shares[0][0])
     count, total, squares = np.zeros(size, np.int64), np.zeros(size), np.zeros(size)
     lowest, highest = np.ones(size), np.zeros(size)
@@ -144,10 +155,8 @@ def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
         lowest, highest = np.where(
             has_resource, (np.minimum(lowest, share), np.maximum(highest, share)), (lowest, highest)
         )
-    deviation: Floats = np.maximum(highest - lowest, 0.0) / 2
-    if len(shares) > 2:
-        mean = total / np.maximum(count, 1)
-        for has_resource, share in shares:
-            squares += np.where(has_resource, (share - mean) * (share - mean), 0.0)
-        deviation = np.where(count > 2, np.sqrt(squares / np.maximum(count, 1)), deviation)
-    return deviation
+    mean = total / np.maximum(count, 1)
+    for has_resource, share in shares:
+        squares += np.where(has_resource, (share - mean) * (share - mean), 0.0)
+    of_two = np.maximum(highest - lowest, 0.0) / 2
+    return np.where(count > 2, np.sqrt(squares / np.maximum(count, 1)), of_two)

@@ -1,7 +1,7 @@
 """Nodes as rows of numbers. A row is refreshed when the cluster marks its node as changed."""
 
 from collections import OrderedDict
-from collections.abc import Callable, Hashable, ItemsView
+from collections.abc import Callable, Hashable, ItemsView, Iterable
 from typing import TypeAlias
 
 import numpy as np
@@ -104,6 +104,12 @@ class Table:
     def row(self, name: str) -> int:
         """Return the row of a node; -1 if there is none."""
         return self._rows.get(name, -1)
+
+    def other_than(self, names: Iterable[str]) -> Flags:
+        """Return which nodes have none of these names."""
+        others = np.ones(len(self), np.bool_)
+        others[[self._rows[name] for name in names if name in self._rows]] = False
+        return others
 
     def allocatable(self, resource: str) -> Ints:
         """Return each node's allocatable amount."""

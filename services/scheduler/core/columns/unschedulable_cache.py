@@ -8,6 +8,7 @@ from msgspec import msgpack
 from ..cluster import Cluster
 from ..framework import PodInfo, Profile
 from ..nominations import Nominations
+from ..plugins.volume_restrictions import disks_of
 from ..schedule import Unschedulable
 
 _encode: Final = msgpack.Encoder().encode
@@ -39,7 +40,7 @@ class UnschedulableCache:
         The pod must not be nominated.
         """
         # extended resources may be backed by DRA
-        if not pod.claims and not any("/" in name for name in pod.requests):
+        if not (pod.claims or disks_of(pod) or any("/" in name for name in pod.requests)):
             self._results[_cache_key(pod, profile)] = result
 
 

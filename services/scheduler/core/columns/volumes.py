@@ -26,7 +26,7 @@ class VolumeBindingForm:
         for volume in self._volumes.bound(pod.pod):
             if volume is None:
                 filtered.reject(np.ones(len(table), np.bool_), _MISSING_VOLUME)
-                return True
+                break
             affinity = volume.spec.node_affinity
             if affinity is not None and affinity.required is not None:
                 is_match = match_any_term(affinity.required.node_selector_terms, table)

@@ -6,10 +6,16 @@ Source: kube-scheduler plugins/noderesources/balanced_allocation.go.
 import math
 from collections.abc import Mapping, Sequence
 
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.rules.pod_resources import ALWAYS_SCORED
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..settings.arguments import NodeResourcesBalancedAllocationArgs
+
+GAIN_SINCE = 36
+"""The first minor release that scores the gain in balance: 75 if there is none, from 50 to 100."""
+
+HALF = SCORE_MAX // 2
 
 
 class BalancedAllocation:
@@ -17,24 +23,33 @@ class BalancedAllocation:
 
     name = "NodeResourcesBalancedAllocation"
 
-    def __init__(self, args: NodeResourcesBalancedAllocationArgs | None = None) -> None:
+    def __init__(
+        self, args: NodeResourcesBalancedAllocationArgs | None = None, release: Release = DEFAULT
+    ) -> None:
         args = args or NodeResourcesBalancedAllocationArgs()
         self.resources = tuple(each.name for each in args.resources)
+        self.scores_gain = release.minor >= GAIN_SINCE
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return 100 for equal shares, down to 50 for a fully used and a free resource.
+        """Score the node's balance with the pod, or by how much the pod improves it.
 
         A pod without requests changes no balance and is indifferent.
         """
-        if not any(pod.requests.get(name) for name in self.resources):
+        before, after, has_requests = [], [], False
+        for name in self.resources:
+            requested = pod.requests.get(name, 0)
+            has_requests |= requested > 0
+            if (requested or name in ALWAYS_SCORED) and (total := node.allocatable.get(name)):
+                used = node.requested.get(name, 0)
+                before.append(used / total if used < total else 1.0)
+                used += requested
+                after.append(used / total if used < total else 1.0)
+        if not has_requests:
             return 0
-        shares = [
-            min(1.0, (node.requested.get(name, 0) + pod.requests.get(name, 0)) / allocatable)
-            for name in self.resources
-            if (allocatable := node.allocatable.get(name))
-            and (pod.requests.get(name) or name in ALWAYS_SCORED)
-        ]
-        return int((1 - _deviation(shares)) * SCORE_MAX)
+        balance = int((1 - _deviation(after)) * SCORE_MAX)
+        if not self.scores_gain:
+            return balance
+        return HALF + (HALF + balance - int((1 - _deviation(before)) * SCORE_MAX)) // 2
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores

@@ -85,10 +85,10 @@ class InterPodAffinity:
         if state.affinity and not self._has_affinity_without(state, node, lower):
             yield Excess(AFFINITY_MISMATCH, 1, nothing)
         for term, tally in state.anti_affinity:
-            if count := tally.get(labels.get(term.topology_key, ""), 0):
+            if term.topology_key in labels and (count := tally[labels[term.topology_key]]):
                 yield Excess(ANTI_AFFINITY_MISMATCH, count, state.matchers[term])
         for term, tally in state.existing_anti_affinity:
-            if count := tally.get(labels.get(term.topology_key, ""), 0):
+            if term.topology_key in labels and (count := tally[labels[term.topology_key]]):
                 yield Excess(EXISTING_ANTI_AFFINITY, count, partial(_anti_affinity_count, term))
 
     def _has_affinity_without(
@@ -120,12 +120,14 @@ class InterPodAffinity:
         )
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Scale scores linearly so that the lowest is 0 and the highest 100."""
+        """Scale scores linearly so that the lowest is 0 and the highest 100, in floating point."""
         minimum = min(scores.values())
         spread = max(scores.values()) - minimum
         if not spread:
             return dict.fromkeys(scores, 0)
-        return {name: SCORE_MAX * (score - minimum) // spread for name, score in scores.items()}
+        return {
+            name: int(SCORE_MAX * ((score - minimum) / spread)) for name, score in scores.items()
+        }
 
     def counts_for(self, pod: PodInfo) -> AffinityCounts:
         """Return the pod's counts, which are the same for all nodes; cached."""

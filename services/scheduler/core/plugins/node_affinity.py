@@ -6,9 +6,9 @@ Source: kube-scheduler plugin of the same name, component-helpers/scheduling/cor
 from collections.abc import Mapping
 
 from pybernetes.api.core_v1 import NodeAffinity as NodeAffinitySpec
-from pybernetes.api.core_v1 import NodeSelectorTerm, Pod
+from pybernetes.api.core_v1 import Pod
 
-from ..framework import Change, NodeInfo, PodInfo, Rejection, scaled
+from ..framework import Change, NodeInfo, PodInfo, Profile, Rejection, scaled
 from ..selectors import matches
 from ..settings.arguments import NodeAffinityArgs
 
@@ -18,6 +18,8 @@ AFFINITY_MISMATCH = Rejection(
 )
 _REASON = "node(s) didn't match scheduler-enforced node affinity"
 ENFORCED_AFFINITY_MISMATCH = Rejection(NAME, (_REASON,), is_final=True)
+NOT_NAMED = Rejection(NAME, (f"node(s) didn't satisfy plugin(s) [{NAME}]",), is_final=True)
+_CONFLICT = Rejection(NAME, ("pod affinity terms conflict",))
 
 
 class NodeAffinity:
@@ -28,6 +30,10 @@ class NodeAffinity:
 
     def __init__(self, args: NodeAffinityArgs | None = None) -> None:
         self.added = args.added_affinity if args is not None else None
+
+    def prefilter(self, pod: PodInfo) -> Rejection | None:
+        names = _pinned_to(pod.pod)
+        return None if names is None or names else _CONFLICT
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if self.added is not None and not _matches_required(self.added, node):
@@ -43,7 +49,7 @@ class NodeAffinity:
             for affinity in (self.added, affinity_of(pod.pod))
             if affinity is not None
             for preferred in affinity.preferred_during_scheduling_ignored_during_execution
-            if preferred.weight and _matches_preference(preferred.preference, node)
+            if matches(preferred.preference, node)
         )
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
@@ -76,6 +82,22 @@ def restricts_nodes(pod: PodInfo) -> bool:
     return bool(pod.pod.spec.node_selector) or required is not None
 
 
-def _matches_preference(term: NodeSelectorTerm, node: NodeInfo) -> bool:
-    """Whether a node matches a preferred term; unlike a required term, an empty one matches all."""
-    return not (term.match_expressions or term.match_fields) or matches(term, node)
+def _pinned_to(pod: Pod) -> set[str] | None:
+    """Return the node names that the required terms allow; None unless each term names nodes."""
+    affinity = affinity_of(pod)
+    required = affinity and affinity.required_during_scheduling_ignored_during_execution
+    if not required or not required.node_selector_terms:
+        return None
+    names: set[str] = set()
+    for term in required.node_selector_terms:
+        allowed = [{*each.values} for each in term.match_fields if each.operator == "In"]
+        if not allowed:
+            return None
+        names |= set.intersection(*allowed)
+    return names
+
+
+def named_nodes(pod: PodInfo, profile: Profile) -> set[str] | None:
+    """Return the PreFilter result: the only nodes to filter, as for a DaemonSet's pod, or None."""
+    names = _pinned_to(pod.pod)
+    return names if names and any(each.name == NAME for each in profile.prefilters) else None

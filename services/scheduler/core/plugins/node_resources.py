@@ -8,10 +8,11 @@ Source: kube-scheduler plugins/noderesources.
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 
 from pybernetes.primitives.memo import memoized
-from pybernetes.rules.pod_resources import ALWAYS_SCORED, PODS
+from pybernetes.rules.pod_resources import ALWAYS_SCORED, PODS, Amounts
 
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import Excess
+from ..pod_needs import needs_of
 from ..settings.arguments import NodeResourcesFitArgs, Point
 
 NAME = "NodeResourcesFit"
@@ -50,10 +51,9 @@ class NodeResourcesFit:
         reasons = tuple(self._shortages(pod, node))
         if not reasons:
             return None
-        needed = {**pod.requests, PODS: 1}
         is_final = any(
             amount > node.allocatable.get(name, 0)
-            for name, amount in needed.items()
+            for name, amount in pod.requests.items()
             if self._is_checked(name, node)
         )
         return Rejection(self.name, reasons, is_final)
@@ -61,8 +61,9 @@ class NodeResourcesFit:
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Return the weighted average of the resources' scores, 0 to 100."""
         total = weights = 0
+        scored = scored_requests(pod)
         for each in self.strategy.resources:
-            allocatable, requested = node.allocatable.get(each.name), pod.counted.get(each.name, 0)
+            allocatable, requested = node.allocatable.get(each.name), scored.get(each.name, 0)
             if not allocatable or not (requested or each.name in ALWAYS_SCORED):
                 continue
             used = min(node.counted.get(each.name, 0) + requested, allocatable)
@@ -115,10 +116,17 @@ class NodeResourcesFit:
     def ignores(self, name: str) -> bool:
         """Whether the filter ignores a resource; only extended resources can be ignored."""
         group, slash, _ = name.partition("/")
-        return bool(slash) and (name in self._ignored or group in self._ignored_groups)
+        is_extended = bool(slash) and not group.endswith("kubernetes.io")
+        return is_extended and (name in self._ignored or group in self._ignored_groups)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
+
+
+def scored_requests(pod: PodInfo) -> Amounts:
+    """Return the requests that score a pod's nodes: as in Kubernetes, those of its containers."""
+    spec = pod.pod.spec
+    return pod.counted if spec.resources is None else needs_of(spec).of_containers
 
 
 def _reason(resource: str) -> str:

@@ -6,6 +6,8 @@ Source: Kubernetes pkg/scheduler/apis/config/v1/default_plugins.go.
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from pybernetes.machinery.releases import DEFAULT, Release
+
 from ..cluster import Cluster
 from ..framework import DEFAULT_NAME, Profile
 from ..settings import arguments as args
@@ -89,12 +91,13 @@ def profile_of(
     settings: ProfileSettings,
     out_of_tree: Mapping[str, OutOfTreePlugin] = {},
     ignored: frozenset[str] = frozenset(),
+    release: Release = DEFAULT,
 ) -> Profile:
     """Build a profile from its settings. Raises ValueError naming the invalid field.
 
     `out_of_tree` are the user's plugins by name; `ignored` are resources managed by extenders.
     """
-    plugins = {**_built_in(cluster, settings, ignored), **out_of_tree}
+    plugins = {**_built_in(cluster, settings, ignored, release), **out_of_tree}
 
     def implements(name: str, point: str) -> bool:
         if name in POINTS:
@@ -140,7 +143,7 @@ def profile_of(
 
 
 def _built_in(
-    cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str]
+    cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str], release: Release
 ) -> dict[str, Any]:
     """Return the in-tree plugins that are implemented as classes, by name."""
     args_of = settings.args_of
@@ -155,7 +158,7 @@ def _built_in(
         PodTopologySpread(cluster, args_of(args.PodTopologySpreadArgs)),
         InterPodAffinity(cluster.counts, args_of(args.InterPodAffinityArgs)),
         DynamicResources(cluster.devices),
-        BalancedAllocation(args_of(args.NodeResourcesBalancedAllocationArgs)),
+        BalancedAllocation(args_of(args.NodeResourcesBalancedAllocationArgs), release),
         ImageLocality(cluster.images),
     )
     return {each.name: each for each in plugins}

@@ -4,7 +4,7 @@ Source: kube-scheduler plugin of the same name.
 """
 
 from ..framework import Change, NodeInfo, PodInfo, Rejection
-from ..volumes import Volumes
+from ..volumes import NO_VOLUME, NODE_CONFLICT, Volumes
 
 NAME = "VolumeBinding"
 
@@ -33,4 +33,10 @@ class VolumeBinding:
         if not pod.claims:
             return None
         plan = self.volumes.plan(pod.pod, node)
-        return Rejection(self.name, (plan,), is_final=True) if isinstance(plan, str) else None
+        if not isinstance(plan, str):
+            return None
+        reasons = [plan]
+        if plan in (NODE_CONFLICT, NO_VOLUME):
+            unbound = self.volumes.plan_unbound(pod.pod, node)
+            reasons += [unbound] if isinstance(unbound, str) else []
+        return Rejection(self.name, tuple(reasons), is_final=True)

@@ -1,9 +1,10 @@
-"""VolumeRestrictions: only one pod at a time may use a ReadWriteOncePod PVC.
+"""VolumeRestrictions: a ReadWriteOncePod PVC has one pod; an inline disk has one writer per node.
 
 Source: kube-scheduler plugin of the same name.
 """
 
 from collections.abc import Hashable, Iterator, Sequence
+from functools import partial
 
 from ..cluster import Cluster
 from ..framework import Change, NodeInfo, PodInfo, Rejection
@@ -11,38 +12,74 @@ from ..optional_methods import Excess
 
 NAME = "VolumeRestrictions"
 _REASON = (
-    "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode"
+    " already in-use by another pod"
 )
 IN_USE = Rejection(NAME, (_REASON,))
+DISK_CONFLICT = Rejection(NAME, ("node(s) had no available disk",))
+
+_Disk = tuple[tuple[str, ...], bool]
+"""An inline disk's identity, and whether the use is read-only and so can be shared."""
 
 
 class VolumeRestrictions:
-    """Rejects a pod while another pod uses one of its ReadWriteOncePod PVCs."""
+    """Rejects a pod while another pod uses one of its ReadWriteOncePod PVCs, or its disk."""
 
     name = NAME
-    wakes_on = frozenset({Change.POD_REMOVED, Change.CLAIM})
+    wakes_on = frozenset({Change.POD_REMOVED, Change.CLAIM, Change.NODE_ADDED})
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        if self.pod_key(pod) is None:
-            return None
-        return IN_USE
+        if (disks := disks_of(pod)) and any(_conflicts(disks, each) for each in node.pods.values()):
+            return DISK_CONFLICT
+        return IN_USE if pod.claims and self._users(pod) else None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield the number of other users of the pod's ReadWriteOncePod PVCs."""
-        exclusive = self._exclusive_claims(pod)
-        if users := sum(map(self._cluster.users, exclusive)):
+        """Yield the numbers of other users of the pod's disks and ReadWriteOncePod PVCs."""
+        if disks := disks_of(pod):
+            conflicts = partial(_conflicts, disks)
+            if count := sum(map(conflicts, node.pods.values())):
+                yield Excess(DISK_CONFLICT, count, conflicts)
+        if pod.claims and (users := self._users(pod)):
+            exclusive = self._exclusive_claims(pod)
             yield Excess(IN_USE, users, lambda other: len(exclusive.intersection(other.claims)))
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return True if one of the pod's ReadWriteOncePod PVCs is in use, else None."""
-        return any(map(self._cluster.users, self._exclusive_claims(pod))) or None
+        """Return the pod's disks, and whether one of its ReadWriteOncePod PVCs is in use."""
+        key = (*disks_of(pod),), bool(pod.claims and self._users(pod))
+        return key if any(key) else None
 
     def node_key(self, node: NodeInfo) -> Hashable:
-        """Return None: the result is the same for all nodes."""
-        return None
+        """Return the disks in use on the node."""
+        return frozenset(disk for each in node.pods.values() for disk in disks_of(each))
+
+    def _users(self, pod: PodInfo) -> int:
+        return sum(map(self._cluster.users, self._exclusive_claims(pod)))
 
     def _exclusive_claims(self, pod: PodInfo) -> set[str]:
-        return {*self._cluster.volumes.exclusive_claims(pod.pod)} if pod.claims else set()
+        return {*self._cluster.volumes.exclusive_claims(pod.pod)}
+
+
+def disks_of(pod: PodInfo) -> list[_Disk]:
+    """Return a pod's inline disks; an RBD image appears once for each monitor."""
+    disks: list[_Disk] = []
+    for volume in pod.pod.spec.volumes:
+        if (iscsi := volume.iscsi) is not None:
+            disks.append((("iscsi", iscsi.iqn), iscsi.read_only))
+        elif (rbd := volume.rbd) is not None:
+            disks += [(("rbd", each, rbd.pool, rbd.image), rbd.read_only) for each in rbd.monitors]
+        elif (gce := volume.gce_persistent_disk) is not None:
+            disks.append((("gce", gce.pd_name), gce.read_only))
+        elif (ebs := volume.aws_elastic_block_store) is not None:
+            disks.append((("ebs", ebs.volume_id), False))
+    return disks
+
+
+def _conflicts(disks: Sequence[_Disk], other: PodInfo) -> int:
+    return any(
+        disk == used and not (is_shared and shares)
+        for used, shares in disks_of(other)
+        for disk, is_shared in disks
+    )

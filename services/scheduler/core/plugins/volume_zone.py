@@ -31,12 +31,22 @@ class VolumeZone:
     def __init__(self, volumes: Volumes) -> None:
         self._volumes = volumes
 
+    def prefilter(self, pod: PodInfo) -> Rejection | None:
+        """Reject a pod with a PVC whose PV does not exist."""
+        for key in pod.claims:
+            pvc = self._volumes.claims.get(key)
+            if pvc and (name := pvc.spec.volume_name) and name not in self._volumes.volumes:
+                return Rejection(self.name, (f'persistentvolume "{name}" not found',))
+        return None
+
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if not pod.claims or LABELS.keys().isdisjoint(node.labels):
             return None
         for volume in self._volumes.volumes_of(pod.pod):
             for key, value in volume.metadata.labels.items():
-                if key not in LABELS:
+                if key not in LABELS or "" in value.split(
+                    SEPARATOR
+                ):  # a malformed label is ignored
                     continue
                 location = node.labels.get(key, node.labels.get(LABELS[key]))
                 if location not in value.split(SEPARATOR):

@@ -1,5 +1,6 @@
 """The volume plugins: PVC binding plans, assumed PVs, ReadWriteOncePod, zones and limits."""
 
+from random import Random
 from typing import Any
 
 import msgspec
@@ -10,11 +11,15 @@ from pybernetes.api.storage_v1 import CSINode, StorageClass, VolumeAttachment
 from pybernetes.machinery import well_known
 from pybernetes.rules import volumes as words
 from pybernetes.services.scheduler.core.cluster import Cluster
+from pybernetes.services.scheduler.core.columns.decide import Columns
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
+from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins.node_volume_limits import NodeVolumeLimits
+from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.plugins.volume_binding import VolumeBinding
 from pybernetes.services.scheduler.core.plugins.volume_restrictions import VolumeRestrictions
 from pybernetes.services.scheduler.core.plugins.volume_zone import VolumeZone
+from pybernetes.services.scheduler.core.schedule import schedule
 from pybernetes.services.scheduler.core.volumes import NO_MATCH, NO_VOLUME, NODE_CONFLICT, Plan
 from tests.support.builders import node, pod
 
@@ -224,3 +229,78 @@ def test_a_pvc_in_two_volumes_of_a_pod_counts_once() -> None:
     assert cache.assume(using("data", "data"), "a") == Plan("a", provisions=(pvc,))
     cache.forget("web")
     assert cache.users("default/data") == 0
+
+
+def changed(obj, **spec):
+    tree = msgspec.to_builtins(obj)
+    return msgspec.convert(tree | {"spec": tree["spec"] | spec}, type(obj))
+
+
+def test_the_smallest_pv_is_chosen_whatever_its_access_modes():
+    small = changed(volume("small", "a"), accessModes=["ReadWriteOnce", "ReadOnlyMany"])
+    large = changed(volume("large", "a"), capacity={"storage": "9Gi"})
+    pvc = claim(of="manual")
+    assert plans(cluster(pvc, small, large), using("data"))["a"].bindings == ((small, pvc),)
+
+
+def test_bound_and_unbound_pvcs_each_give_a_reason():
+    bound = claim(spec=BOUND, metadata={"annotations": BIND_COMPLETED})
+    cache = cluster(bound, volume("disk", "b", ref="data"), claim("logs", "manual"))
+    info, profile = using("data", "logs"), default_profile(cache)
+    expected = f"0/2 nodes are available: 1 {NODE_CONFLICT}, 2 {NO_MATCH}."
+    assert schedule(info, cache.snapshot(), profile, Random(1)).message == expected
+    assert Columns(cache).decide(info, profile, Nominations(cache), Random(1)).message == expected
+
+
+def test_a_missing_pv_is_named():
+    cache = cluster(claim(spec=BOUND, metadata={"annotations": BIND_COMPLETED}))
+    result = schedule(using("data"), cache.snapshot(), default_profile(cache), Random(1))
+    assert result.message == '0/2 nodes are available: persistentvolume "disk" not found.'
+
+
+def test_an_empty_topology_term_allows_no_node():
+    cache = cluster(claim())
+    tree = msgspec.to_builtins(cache.volumes.classes["standard"]) | {"allowedTopologies": [{}]}
+    cache.volumes.classes["standard"] = msgspec.convert(tree, StorageClass)
+    assert plans(cache, using("data")) == {"a": NO_MATCH, "b": NO_MATCH}
+
+
+def test_a_malformed_zone_label_is_ignored():
+    meta = {"name": "disk", "labels": {well_known.ZONE: "x____y"}}
+    cache = cluster(claim(spec=BOUND), msgspec.convert({"metadata": meta}, PersistentVolume))
+    cache.set_node(node("a", labels={well_known.ZONE: "z"}))
+    assert VolumeZone(cache.volumes).filter(using("data"), node_info(cache, "a")) is None
+
+
+def test_attached_volumes_are_counted_by_handle_or_else_by_storage_class():
+    csi = {"driver": "disk", "volumeHandle": "same"}
+    pvs = [changed(volume(name, "a"), csi=csi) for name in ("one", "two")]
+    names = "one", "two", "missing"
+    cache = cluster(*pvs, *(claim(name, spec={"volumeName": name}) for name in names))
+    assert [*cache.volumes.drivers_of(using("one", "two").pod).values()] == ["disk"]
+    assert [*cache.volumes.drivers_of(using(*names).pod).values()] == ["disk", "disk"]
+
+
+RBD = {"monitors": ["m1", "m2"], "pool": "p", "image": "i"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "used", "wanted", "conflicts"),
+    [
+        ("iscsi", {"iqn": "x"}, {"readOnly": True}, True),
+        ("iscsi", {"iqn": "x", "readOnly": True}, {}, False),
+        ("iscsi", {"iqn": "x"}, {"iqn": "y"}, False),
+        ("gcePersistentDisk", {"pdName": "x"}, {}, True),
+        ("awsElasticBlockStore", {"volumeID": "x", "readOnly": True}, {}, True),
+        ("rbd", RBD, {"monitors": ["m2", "m3"]}, True),
+        ("rbd", RBD, {"monitors": ["m3"]}, False),
+        ("rbd", RBD, {"pool": "q"}, False),
+    ],
+)
+def test_an_inline_disk_has_one_writer_on_a_node(kind, used, wanted, conflicts):
+    cache = cluster()
+    cache.set_pod(pod("old", node="a", volumes=[{"name": "v", kind: used}]))
+    info = PodInfo.of(pod(volumes=[{"name": "v", kind: used | wanted}]))
+    profile, expected = default_profile(cache), {"b"} if conflicts else {"a", "b"}
+    assert {*schedule(info, cache.snapshot(), profile, Random(1)).totals} == expected
+    assert {*Columns(cache).decide(info, profile, Nominations(cache), Random(1)).totals} == expected

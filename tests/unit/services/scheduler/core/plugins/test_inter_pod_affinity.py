@@ -152,3 +152,8 @@ def test_preferred_terms_of_incoming_and_existing_pods_are_scored() -> None:
 def test_required_affinity_of_existing_pods_attracts_matching_pods() -> None:
     cache = cluster(pod_with_terms("web-0", "web", podAffinity=[term("web")], node="b1"))
     assert scores(cache, pod("web-1", labels={"app": "web"}))["b1"] == 100
+
+
+def test_scores_are_rounded_down_in_floating_point():
+    scores = InterPodAffinity(Cluster().counts).normalise({"a": -7, "b": 50, "c": 93})
+    assert scores == {"a": 0, "b": 56, "c": 100}

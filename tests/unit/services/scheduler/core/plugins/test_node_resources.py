@@ -1,10 +1,15 @@
 """NodeResourcesFit, NodeResourcesBalancedAllocation, and a pod's effective requests."""
 
+import msgspec
+import pytest
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery.releases import Release
 from pybernetes.rules.pod_resources import requested
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.balanced_allocation import BalancedAllocation
 from pybernetes.services.scheduler.core.plugins.node_resources import NodeResourcesFit
-from tests.support.builders import node, pod
+from tests.support.builders import node, pod, pod_tree
 
 
 def node_with(*pods: PodInfo, **allocatable: str) -> NodeInfo:
@@ -76,7 +81,46 @@ def test_less_allocated_node_scores_higher_even_without_requests() -> None:
     assert plugin.score(pod_requesting(cpu="2", memory="4Gi"), empty) == 50
 
 
-def test_a_balanced_node_scores_higher() -> None:
-    plugin = BalancedAllocation()
-    assert plugin.score(pod_requesting(cpu="2", memory="4Gi"), node_with()) == 100
-    assert plugin.score(pod_requesting(cpu="4", memory="1Ki"), node_with()) == 50
+@pytest.mark.parametrize(("minor", "scores"), [(35, [75, 100, 50]), (36, [75, 87, 62])])
+def test_balance_is_scored_with_the_pod_and_since_1_36_by_its_gain(minor, scores):
+    plugin = BalancedAllocation(release=Release(minor))
+    half_busy = node_with(pod_requesting("other", cpu="2"))
+    pods = (
+        pod_requesting(cpu="1", memory="2Gi"),
+        pod_requesting(memory="4Gi"),
+        pod_requesting(cpu="2"),
+    )
+    assert [plugin.score(each, half_busy) for each in pods] == scores
+
+
+def test_only_a_request_beyond_allocatable_is_unresolvable():
+    closed = node_with(pods="0")
+    assert not NodeResourcesFit().filter(pod_requesting(cpu="4"), closed).is_final
+    assert NodeResourcesFit().filter(pod_requesting(cpu="5"), closed).is_final
+
+
+def test_only_extended_resources_can_be_ignored():
+    names = ["cpu", "x.kubernetes.io/slots", "example.com/slots"]
+    plugin = NodeResourcesFit(ignored=frozenset(names))
+    assert [plugin.ignores(name) for name in names] == [False, False, True]
+
+
+def test_pod_level_requests_count_on_the_node_but_not_in_the_pods_own_score():
+    containers = [{"name": "a", "resources": {"requests": {"memory": "1Gi"}}}, {"name": "b"}]
+    info = PodInfo.of(pod(containers=containers, resources={"requests": {"cpu": "3"}}))
+    assert info.counted == {"cpu": 3000, "memory": 1 << 30}
+    assert NodeResourcesFit().score(info, node_with()) == 90
+
+
+@pytest.mark.parametrize(
+    ("desired", "reason", "held"),
+    [("1", "", 3000), ("4", "Deferred", 4000), ("4", "Infeasible", 3000)],
+)
+def test_a_pod_level_resize_holds_the_larger_size(desired, reason, held):
+    tree = pod_tree(resources={"requests": {"cpu": desired}})
+    tree["status"] = {
+        "resources": {"requests": {"cpu": "3"}},
+        "allocatedResources": {"cpu": "2"},
+        "conditions": [{"type": "PodResizePending", "reason": reason}],
+    }
+    assert PodInfo.of(msgspec.convert(tree, Pod)).requests == {"cpu": held}

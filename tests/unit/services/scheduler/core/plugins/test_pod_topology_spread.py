@@ -111,18 +111,19 @@ def test_schedule_anyway_constraint_scores_but_does_not_filter() -> None:
     assert scores(cache, web()) == dict.fromkeys(("a1", "a2", "b1", "c1"), 0)
 
 
-@pytest.mark.parametrize("by", ["service", "controller"])
+@pytest.mark.parametrize("by", ["service", "apps/v1", "example.com/v1"])
 def test_default_constraints_spread_pods_of_a_service_or_controller(by: str) -> None:
     cache, incoming = cluster("a1", "a1"), pod("new", labels={"app": "web"})
     if by == "service":
         cache.owners.set_service("default", "web", {"app": "web"})
     else:
         cache.owners.set_controller("ReplicaSet", "default", "web", labels.from_label_selector(WEB))
-        owner = OwnerReference(kind="ReplicaSet", name="web", controller=True)
+        owner = OwnerReference(api_version=by, kind="ReplicaSet", name="web", controller=True)
         meta = msgspec.structs.replace(incoming.metadata, owner_references=(owner,))
         incoming = msgspec.structs.replace(incoming, metadata=meta)
     node_scores = scores(cache, incoming)
-    assert node_scores["b1"] == 100 > node_scores["a2"] > node_scores["a1"]
+    is_spread = node_scores["b1"] == 100 > node_scores["a2"] > node_scores["a1"]
+    assert is_spread == (by != "example.com/v1")
 
 
 @pytest.mark.parametrize(("revision", "rejected"), [("1", {"a1", "a2"}), ("2", set())])

@@ -144,11 +144,11 @@ def test_balanced_allocation_supports_more_than_two_resources() -> None:
     node_info = node_with(4, memory="4Gi", **{"example.com/gpu": "4"})
     assert (
         balance.score(pod_requesting(cpu="1", memory="1Gi", **{"example.com/gpu": "1"}), node_info)
-        == 100
+        == 75
     )
     assert (
         balance.score(pod_requesting(cpu="1", memory="1Gi", **{"example.com/gpu": "4"}), node_info)
-        == 64
+        == 57
     )
 
 
