@@ -14,6 +14,7 @@ from typing import Any
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
+from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.informer import Informers
 from pybernetes.component.clock import Clock
 from pybernetes.component.rpc.progress import Progress
@@ -198,22 +199,27 @@ class Scheduler:
             return self._call_extenders(pod, dict(decision.totals), profile)
         return self._assume(pod, decision.node, profile)
 
-    def _handle_error(self, pod: PodInfo, message: str) -> Coroutine[Any, Any, None]:
+    def _handle_error(
+        self, pod: PodInfo, message: str, *, is_stale: bool = False
+    ) -> Coroutine[Any, Any, None]:
         """Clear a pod's nomination and requeue it; return the coroutine that reports the error."""
         self._record_attempt(pod.uid, Result.ERROR)
         self._nominations.remove(pod.uid)
         self.queue.failed(pod.uid, self._now_s())
         self._wakeup.set()
-        return self._reporter.failed(pod.pod, "SchedulerError", message)
+        return self._reporter.failed(pod.pod, "SchedulerError", message, is_stale=is_stale)
 
     def _handle_unschedulable(
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> Coroutine[Any, Any, None]:
         """Requeue a pod as unschedulable; return the PostFilter coroutine. Raises PluginError."""
-        preemption = self.preemptor.post_filter(pod, unschedulable, profile)
+        devices = self._binding_cycle.devices
+        obstacle = devices.obstacle(pod, unschedulable)
+        claims = devices.post_filter_text(pod, unschedulable, obstacle)
+        preemption = self.preemptor.post_filter(pod, unschedulable, profile, claims)
         self._record_attempt(pod.uid, Result.UNSCHEDULABLE)
         self.queue.mark_unschedulable(pod.uid, unschedulable.plugins, self._now_s())
-        return self._post_filter(pod, unschedulable, preemption)
+        return self._post_filter(pod, obstacle, preemption)
 
     async def _call_extenders(
         self, pod: PodInfo, totals: Mapping[str, int], profile: Profile
@@ -265,15 +271,13 @@ class Scheduler:
     async def _post_filter(
         self,
         pod: PodInfo,
-        unschedulable: Unschedulable,
+        obstacle: ResourceClaim | None,
         preemption: Coroutine[Any, Any, frozenset[str]],
     ) -> None:
         """Run preemption and claim deallocation, and requeue the pods that they affect."""
-        devices = self._binding_cycle.devices
-        obstacle = devices.obstacle(pod, unschedulable)  # before another attempt can begin
         affected = await preemption
         if obstacle is not None and self._cluster.node_of(pod.uid) is None:
-            affected |= await devices.post_filter(pod, obstacle)
+            affected |= await self._binding_cycle.devices.post_filter(pod, obstacle)
         for uid in sorted(affected):
             if self.queue.state_of(uid) is State.UNSCHEDULABLE:
                 self.queue.failed(uid, self._now_s())
@@ -295,7 +299,7 @@ class Scheduler:
             case Outcome.FAILED:
                 self._wake(self._cluster.forget(pod.uid))
                 if self.queue.find(pod.uid) is not None:  # neither deleted nor bound meanwhile
-                    await self._handle_error(pod, message)
+                    await self._handle_error(pod, message, is_stale=True)
 
     def _cancel_binding(self, uid: str) -> bool:
         """Fail the binding of a pod that waits in PreBind; return whether it was waiting."""

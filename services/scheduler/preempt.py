@@ -2,6 +2,8 @@
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import filterfalse
 from typing import Any
 
 from pybernetes.api.core_v1 import Pod
@@ -18,7 +20,14 @@ from pybernetes.tasks import TaskGroup
 
 from .core.framework import PluginError, PodInfo, Profile
 from .core.nominations import Nominations
-from .core.preemption import REASON, Declined, Preemption, PreemptionEvaluator, best
+from .core.preemption import (
+    REASON,
+    Declined,
+    Preemption,
+    PreemptionEvaluator,
+    best,
+    declined_message,
+)
 from .core.schedule import Unschedulable
 from .extenders import ExtenderError, Extenders
 from .report.events import Reporter
@@ -56,6 +65,7 @@ class Evictor:
         condition = {
             "type": "DisruptionTarget",
             "status": "True",
+            "observedGeneration": meta.generation,
             "reason": REASON,
             "message": f"{scheduler}: preempting to accommodate a higher priority pod",
             "lastTransitionTime": timestamps.format(self._clock.now()),
@@ -70,9 +80,13 @@ class Evictor:
             log.warning("victim not deleted", pod=meta.name, message=error.message)
             return False
         log.info("pod preempted", pod=f"{meta.namespace}/{meta.name}", node=node)
-        message = f"Preempted by pod {preemptor.metadata.uid} on node {node}"
-        self._recorder.event(victim, "Normal", "Preempted", message)
+        self.record(preemptor, victim, node)
         return True
+
+    def record(self, preemptor: Pod, victim: Pod, node: str, suffix: str = "") -> None:
+        """Record a victim's Preempted Event."""
+        message = f"Preempted by pod {preemptor.metadata.uid} on node {node}{suffix}"
+        self._recorder.event(victim, "Normal", "Preempted", message)
 
     async def _patch(self, pod: Pod, status: Json) -> bool:
         """Patch a pod's status; return True on success, or if the pod no longer exists."""
@@ -123,14 +137,18 @@ class Preemptor:
         informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
 
     def post_filter(
-        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
+        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile, claims: str
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Select victims for an unschedulable pod; return the coroutine that evicts them.
 
-        The coroutine returns the uids of the pods to requeue.
+        `claims` is the text of DRA's PostFilter. The coroutine returns the uids of pods to requeue.
         """
-        if not unschedulable.rejections or profile.preemption is None:
+        if not unschedulable.rejections:
+            self._nominations.remove(pod.uid)
             return self._report(pod, unschedulable.message)
+        declined = partial(declined_message, unschedulable, profile, claims)
+        if profile.preemption is None:
+            return self._report(pod, declined(""))
         self.attempts += 1
         candidates = self._evaluator.candidates(pod, unschedulable, profile)
         if not isinstance(candidates, Declined):
@@ -139,11 +157,11 @@ class Preemptor:
             cheapest = best(candidates)
             if cheapest.victims and self._extenders.preempts(pod.pod):
                 self._awaiting_extenders.add(pod.uid)
-                return self._call_extenders(pod, unschedulable, candidates, profile)
+                return self._call_extenders(pod, unschedulable, candidates, profile, declined)
             return self._nominate(pod, unschedulable.message, cheapest)
         if not candidates.keeps_nomination:
             self._nominations.remove(pod.uid)
-        return self._report(pod, _declined_message(pod, unschedulable, candidates.message))
+        return self._report(pod, declined(candidates.message))
 
     async def _call_extenders(
         self,
@@ -151,6 +169,7 @@ class Preemptor:
         unschedulable: Unschedulable,
         candidates: Sequence[Preemption],
         profile: Profile,
+        declined: Callable[[str], str],
     ) -> frozenset[str]:
         """Pass the candidates to the extenders, then preempt if it is still needed and
         still helps.
@@ -166,12 +185,11 @@ class Preemptor:
                 if (current := self._evaluator.revalidate(pod, each, profile))
             ]
         except (ExtenderError, PluginError) as error:
-            return await self._report(pod, _declined_message(pod, unschedulable, str(error)))
+            return await self._report(pod, declined(str(error)))
         finally:
             self._awaiting_extenders.discard(pod.uid)
         if not valid:
-            text = "no candidate node for preemption"
-            return await self._report(pod, _declined_message(pod, unschedulable, text))
+            return await self._report(pod, declined("no candidate node for preemption"))
         if not (cheapest := best(valid)).victims:
             return frozenset({pod.uid})  # the victims were deleted meanwhile
         return await self._nominate(pod, unschedulable.message, cheapest)
@@ -185,8 +203,9 @@ class Preemptor:
         for each in displaced:
             self._nominations.remove(each.uid)
         self._nominations.set(pod, preemption.node)
-        self._evaluator.evicted.update(each.uid for each in preemption.victims)
-        return self._evict_victims(pod, message, preemption, displaced)
+        victims = tuple(filterfalse(self._evaluator.is_terminating, preemption.victims))
+        self._evaluator.evicted.update(each.uid for each in victims)
+        return self._evict_victims(pod, message, replace(preemption, victims=victims), displaced)
 
     def abandon(self) -> None:
         """Forget the pending evictions: it is unknown which deletes were sent."""
@@ -198,6 +217,8 @@ class Preemptor:
         await self._report(pod, message)
         requeued = {each.uid for each in preemption.victims if self._cancel_binding(each.uid)}
         self._evaluator.evicted.difference_update(requeued)
+        for victim in (each.pod for each in preemption.victims if each.uid in requeued):
+            self._evictor.record(pod.pod, victim, preemption.node, " (in kube-scheduler memory).")
         victims = tuple(each for each in preemption.victims if each.uid not in requeued)
         undeleted = await self._evictor.evict(pod.pod, replace(preemption, victims=victims))
         self._evaluator.evicted.difference_update(each.uid for each in undeleted)
@@ -220,7 +241,8 @@ class Preemptor:
             return
         nominated = new.status.nominated_node_name
         if nominated != (old.status.nominated_node_name if old is not None else ""):
-            self._nominations.set(PodInfo.of(new), nominated)
+            info = PodInfo.of(new)  # an assumed pod holds its room already
+            self._nominations.set(info, "" if self._evaluator.is_assigned(info) else nominated)
 
     def _on_pdb(self, old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
         if (pdb := new or old) is not None:
@@ -229,10 +251,3 @@ class Preemptor:
                 self._evaluator.pdbs[key] = new
             else:
                 self._evaluator.pdbs.pop(key, None)
-
-
-def _declined_message(pod: PodInfo, unschedulable: Unschedulable, text: str) -> str:
-    """Return the message for a pod for which neither deallocation nor preemption helps."""
-    has_claims = pod.device_claims and not unschedulable.is_for_all
-    claims_message = "still not schedulable" if has_claims else "no new claims to deallocate"
-    return f"{unschedulable.message} {claims_message}, preemption: {text}"

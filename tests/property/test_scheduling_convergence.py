@@ -50,7 +50,7 @@ class World:
         self.now_s += STEP_S
         self.schedule()
         while (due_s := self.queue.next_due_s()) and due_s <= self.now_s + BACKOFF.max_s:
-            self.now_s = due_s
+            self.now_s = max(self.now_s, due_s)
             self.schedule()
 
     def schedule(self) -> None:

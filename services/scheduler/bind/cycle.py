@@ -6,7 +6,7 @@ from ..core.cluster import Cluster
 from ..core.framework import PodInfo, Profile
 from ..core.volumes import Plan
 from ..report.events import Reporter
-from .pods import Binder, Outcome
+from .pods import DEVICES_FAILED, Binder, Outcome
 from .volumes import VolumeBinder
 
 
@@ -32,7 +32,6 @@ class BindingCycle:
         if outcome is Outcome.BOUND:
             has_devices = profile.devices is not None
             outcome, message = await self._pods.bind(pod.pod, plan.node, has_devices=has_devices)
-            message = f"binding rejected: {message}"
             if outcome is Outcome.FAILED and has_devices:
                 await self.devices.unreserve(pod.pod)
         return outcome, message
@@ -53,6 +52,8 @@ class BindingCycle:
             return Outcome.BOUND, ""
         slots.release()
         try:
+            if profile.nominates_waiting:
+                await self._reporter.nominate(pod.pod, plan.node)
             result = await self.volumes.bind(pod.uid, plan, profile.volumes.bind_timeout_seconds)
         finally:
             self._cluster.volumes.forget(plan)
@@ -66,6 +67,8 @@ class BindingCycle:
             return Outcome.BOUND, ""
         self._reporter.binding_conditions_pending(pod.pod, node)
         slots.release()
+        if profile.nominates_waiting:
+            await self._reporter.nominate(pod.pod, node)
         error = await self.devices.bind_and_wait(pod.pod, node, profile.devices.binding_timeout_s)
         await slots.acquire()
-        return Outcome.FAILED if error else Outcome.BOUND, error
+        return (Outcome.FAILED, DEVICES_FAILED + error) if error else (Outcome.BOUND, "")

@@ -62,13 +62,15 @@ class DeviceBinder:
         uid = pod.metadata.uid
         wakeup = self._waiting[uid] = asyncio.Event()
         try:
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout(timeout_s) as timeout:
                 await self.bind(pod, node)
                 while (failure := self._outcome(pod)) is None:
+                    self._count_from_allocation(pod, timeout, timeout_s)
                     await wakeup.wait()
                     wakeup.clear()
         except TimeoutError:
-            failure = "device binding timeout"
+            claims = "".join(f": claim={each.metadata.name}" for each in self._unready(pod)[:1])
+            failure = f"device binding timeout{claims}"
         except errors.ApiError as error:
             failure = error.message
         finally:
@@ -76,6 +78,18 @@ class DeviceBinder:
         if failure:
             await self.unreserve(pod, deallocates=True)
         return failure
+
+    def _unready(self, pod: Pod) -> list[ResourceClaim]:
+        return [each for each in self._cluster.devices.claims_of(pod) if readiness(each) is None]
+
+    def _count_from_allocation(self, pod: Pod, timeout: asyncio.Timeout, timeout_s: float) -> None:
+        """Bring a timeout forward to `timeout_s` after the oldest allocation that is not ready."""
+        for claim in self._unready(pod):
+            allocation = claim.status.allocation
+            if allocation is not None and allocation.allocation_timestamp is not None:
+                age_s = (self._clock.now() - allocation.allocation_timestamp).total_seconds()
+                due_s = asyncio.get_running_loop().time() + timeout_s - age_s
+                timeout.reschedule(min(due_s, timeout.when() or due_s))
 
     def _outcome(self, pod: Pod) -> str | None:
         """Return "" if a pod's devices are ready, the reason for a failure, or None if pending."""
@@ -133,6 +147,16 @@ class DeviceBinder:
         names = [name for name, each in rejections if NOT_AVAILABLE in each.reasons]
         nodes = [node for name in names if (node := self._cluster.node(name)) is not None]
         return self._cluster.devices.blocking_claim(pod.pod, nodes)
+
+    def post_filter_text(
+        self, pod: PodInfo, unschedulable: Unschedulable, obstacle: ResourceClaim | None
+    ) -> str:
+        """Return what PostFilter adds to an unschedulable pod's message."""
+        if obstacle is not None:
+            is_leftover = obstacle.metadata.name == claim_name(pod.pod)
+            return f"{'deletion' if is_leftover else 'deallocation'} of ResourceClaim completed"
+        has_claims = self._cluster.devices.concerns(pod) and not unschedulable.is_for_all
+        return "still not schedulable" if has_claims else "no new claims to deallocate"
 
     async def post_filter(self, pod: PodInfo, obstacle: ResourceClaim) -> frozenset[str]:
         """PostFilter: delete or deallocate a pod's `obstacle`, unless it has changed since.

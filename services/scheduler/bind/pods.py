@@ -19,6 +19,8 @@ BIND_TIMEOUT_S = 30.0
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
 
+DEVICES_FAILED = 'running PreBind plugin "DynamicResources": '
+
 
 class Outcome(Enum):
     """The result of a binding attempt."""
@@ -44,23 +46,26 @@ class Binder:
         self._rng = rng
 
     async def bind(self, pod: Pod, node: str, *, has_devices: bool = True) -> tuple[Outcome, str]:
-        """Bind a pod; return the outcome, and the API server's message on failure."""
+        """Bind a pod; return the outcome, and the message on failure."""
         deadline_s = _now_s() + BIND_TIMEOUT_S
         attempt = 0
         while True:
+            prefix = DEVICES_FAILED
             try:
                 if has_devices:
                     await self.devices.bind(pod, node)
+                prefix = ""
                 if not await self._extenders.bind(pod, node):
+                    prefix = 'running Bind plugin "DefaultBinder": '
                     await self._create(pod, node)
             except (errors.Unavailable, errors.Timeout) as error:
                 wait_s = delay_s(
                     attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng
                 )
                 if _now_s() + wait_s > deadline_s:
-                    return Outcome.FAILED, error.message
+                    return Outcome.FAILED, prefix + error.message
             except errors.ApiError as error:  # an earlier attempt may have succeeded
-                return await self._read_outcome(pod, node), error.message
+                return await self._read_outcome(pod, node), prefix + error.message
             else:
                 return Outcome.BOUND, ""
             attempt += 1

@@ -130,7 +130,8 @@ class VolumeBinder:
 
 
 def _result(error: str) -> tuple[Outcome, str]:
-    return (Outcome.FAILED, f"binding volumes: {error}") if error else (Outcome.BOUND, "")
+    prefix = 'running PreBind plugin "VolumeBinding": binding volumes: '
+    return (Outcome.FAILED, prefix + error) if error else (Outcome.BOUND, "")
 
 
 def _preconditions(obj: PersistentVolume | PersistentVolumeClaim) -> Json:

@@ -7,6 +7,7 @@ counts like a bound pod, so that the next decision does not reuse its resources.
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from pybernetes.api.core_v1 import Node, Pod
@@ -144,6 +145,8 @@ class Cluster:
             cached.pod
         ) == _visible_metadata(pod)
         if cached is not None and has_same_metadata and held_spec(cached.pod) == held_spec(pod):
+            if cached.pod.status.start_time != pod.status.start_time:  # it orders victims
+                self._nodes[node_name].pods[uid] = replace(cached, pod=pod)
             return frozenset()  # a status-only change, the most frequent event
         info = PodInfo.of(pod)
         if cached is not None and old_node_name == node_name and cached.weighs_like(info):

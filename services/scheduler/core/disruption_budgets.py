@@ -14,7 +14,9 @@ from .framework import PodInfo
 class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
     """All PDBs by namespace/name, updated by watch events."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, needs_labels: bool = False) -> None:
+        """With `needs_labels`, as in preemption, empty selectors and labels match nothing."""
+        self._needs_labels = needs_labels
         self._all: dict[str, PodDisruptionBudget] = {}
         self._selectors: dict[str, dict[str, Selector]] = {}  # by namespace, then namespace/name
         self._matches: BoundedCache[tuple[str, frozenset[tuple[str, str]]], tuple[str, ...]] = (
@@ -29,6 +31,8 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         self._all[key] = pdb
         if old is None or old.spec.selector != pdb.spec.selector:
             selector = labels.from_label_selector(pdb.spec.selector)
+            if self._needs_labels and selector.is_everything:
+                selector = labels.NOTHING
             self._selectors.setdefault(pdb.metadata.namespace, {})[key] = selector
             self._matches.clear()
 
@@ -49,7 +53,7 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         """Return the PDBs that select a pod, except those that list it in disruptedPods."""
         meta = pod.pod.metadata
         selectors = self._selectors.get(meta.namespace)
-        if not selectors:
+        if not selectors or (self._needs_labels and not meta.labels):
             return ()
         cache_key = meta.namespace, frozenset(meta.labels.items())
         pdb_keys = self._matches.get(cache_key)

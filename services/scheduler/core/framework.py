@@ -200,7 +200,7 @@ class Rejection:
 
 
 class PluginError(Exception):
-    """An out-of-tree plugin failed. The message names it, as in Kubernetes."""
+    """A plugin failed. The message names it, as in Kubernetes."""
 
 
 class PreEnqueue(Protocol):
@@ -274,6 +274,10 @@ class Profile:
     """The volume binding settings; None if this profile does not bind PVCs."""
     devices: DynamicResourcesArgs | None = DynamicResourcesArgs()
     """The DRA settings; None if this profile does not allocate ResourceClaims."""
+    deallocates: bool = True
+    """Whether DynamicResources is a PostFilter plugin, and so appears in messages."""
+    nominates_waiting: bool = True
+    """Whether a pod that waits in PreBind gets a nominatedNodeName."""
 
     def delay(self, pod: Pod) -> tuple[str, str] | None:
         """Return the PreEnqueue plugin that holds a pod back, and its reason."""

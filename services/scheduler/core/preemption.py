@@ -3,11 +3,12 @@
 Source: kube-scheduler framework/preemption, plugins/defaultpreemption.
 """
 
+import math
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from datetime import UTC, datetime
+from itertools import takewhile
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -15,6 +16,7 @@ from .cluster import Cluster
 from .disruption_budgets import PdbIndex
 from .framework import NodeInfo, PodInfo, Profile, Rejection
 from .nominations import Nominations
+from .plugins.dynamic_resources import DynamicResources
 from .pod_needs import Likeness
 from .schedule import Unschedulable, format_fit_error
 from .victims import Victims
@@ -36,7 +38,6 @@ RANKED_CANDIDATES_MAX = 20
 TRIED_MAX, SLOW_CANDIDATES_MAX = 100, 10
 """Maximum nodes tried, and candidates found, when victim selection needs slow simulation."""
 
-_EPOCH = datetime.fromtimestamp(0, UTC)
 _PRIORITY_MIN = -(1 << 31)
 
 
@@ -46,7 +47,7 @@ class Preemption:
 
     node: str
     victims: tuple[PodInfo, ...]
-    """The pods to evict, excluding those that are already terminating."""
+    """The pods to evict, including those that are already terminating."""
     violations: int = 0
     """The number of victims whose eviction violates a PDB."""
 
@@ -56,7 +57,7 @@ class Preemption:
         priorities = [each.priority for each in self.victims]
         highest = max(priorities, default=_PRIORITY_MIN - 1)
         oldest = min(
-            (_created_s(each) for each in self.victims if each.priority == highest), default=0
+            (_started_s(each) for each in self.victims if each.priority == highest), default=0
         )
         total = sum(each - _PRIORITY_MIN for each in priorities)
         return self.violations, highest, total, len(priorities), -oldest
@@ -78,7 +79,7 @@ class PreemptionEvaluator:
         self._cluster = cluster
         self._nominations = nominations
         self._rng = rng
-        self.pdbs = PdbIndex()
+        self.pdbs = PdbIndex(needs_labels=True)
         self._declined: tuple[Unschedulable, Declined] | None = None
         self.evicted: set[str] = set()
         """The uids of victims whose deletion has not been observed yet."""
@@ -234,20 +235,15 @@ class PreemptionEvaluator:
         lower.sort(key=self._importance)
         violating = set()
         if self.pdbs:
-            active = [each for each in lower if not self.is_terminating(each)]
-            violating = self.pdbs.violating(active, pending)
+            uncounted = [each for each in lower if each.uid not in self.evicted]  # not in `pending`
+            violating = self.pdbs.violating(uncounted, pending)
             lower.sort(key=lambda each: each.uid not in violating)
         evicted = victims.select(node, lower, excesses)
-        evicted = [each for each in evicted if not self.is_terminating(each)]
         return Preemption(node.name, tuple(evicted), sum(each.uid in violating for each in evicted))
 
-    def _importance(self, pod: PodInfo) -> tuple[bool, int, datetime]:
-        """Return a sort key: the most important pods first, terminating pods last."""
-        return (
-            self.is_terminating(pod),
-            -pod.priority,
-            pod.pod.metadata.creation_timestamp or _EPOCH,
-        )
+    def _importance(self, pod: PodInfo) -> tuple[int, float, bool]:
+        """Return a sort key: the most important pods first."""
+        return -pod.priority, _started_s(pod), self.is_terminating(pod)
 
 
 def best(preemptions: Iterable[Preemption]) -> Preemption:
@@ -255,6 +251,21 @@ def best(preemptions: Iterable[Preemption]) -> Preemption:
     return min(preemptions, key=lambda each: each.cost)
 
 
-def _created_s(pod: PodInfo) -> float:
-    created = pod.pod.metadata.creation_timestamp
-    return created.timestamp() if created is not None else 0.0
+def _started_s(pod: PodInfo) -> float:
+    started = pod.pod.status.start_time
+    return started.timestamp() if started is not None else math.inf
+
+
+def declined_message(
+    unschedulable: Unschedulable, profile: Profile, claims: str, preemption: str
+) -> str:
+    """Return the message for a pod that no PostFilter plugin helps, from each plugin's text."""
+    texts = [claims] if profile.deallocates else []
+    if profile.deallocates and unschedulable.is_for_all:
+        names = [each.name for each in profile.prefilters]
+        earlier = takewhile(lambda name: name != DynamicResources.name, names)
+        if not unschedulable.plugins.isdisjoint(earlier):
+            texts, preemption = ["not found"], ""  # Kubernetes' DRA plugin lacks its state
+    if preemption:
+        texts.append(f"preemption: {preemption}")
+    return f"{unschedulable.message} {', '.join(texts)}".rstrip()

@@ -1,8 +1,9 @@
 """The scheduling queue: pods are active, in backoff, or unschedulable until something changes.
 
-- `pop` moves an active pod in flight, by priority and then by age.
+- `pop` moves an active pod in flight, by priority and then by its arrival or last failure.
 - From there, it is removed (bound or deleted), backs off (binding failed), or is unschedulable.
-- `wake` moves unschedulable pods to backoff, or to active if their backoff has expired.
+- `wake` moves unschedulable pods to backoff, or to active if their backoff has expired. While no
+  pod is active, `pop` also takes the woken pods from backoff.
 
 An unschedulable pod waits for an event that could change the result of a plugin that rejected it,
 at most `UNSCHEDULABLE_MAX_S`. A pod is in at most one of the four states.
@@ -11,7 +12,7 @@ Source: kube-scheduler backend/queue/scheduling_queue.go.
 """
 
 import heapq
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 
@@ -25,11 +26,10 @@ from .framework import Change, PodInfo, Size, scheduler_of
 class Backoff:
     """Exponential backoff that doubles with each attempt.
 
-    Source: podInitialBackoffSeconds and podMaxBackoffSeconds of kube-scheduler. Differs: Kubernetes
-    starts at 1 s, which is too long for a pod that waits for the first node.
+    Source: podInitialBackoffSeconds and podMaxBackoffSeconds of kube-scheduler.
     """
 
-    initial_s: float = 0.2
+    initial_s: float = 1.0
     max_s: float = 10.0
 
     def after(self, attempts: int) -> float:
@@ -40,6 +40,12 @@ class Backoff:
 BACKOFF = Backoff()
 """The default backoff, unless the configuration file overrides it."""
 
+
+EARLY_INTERVAL_S = 0.02
+"""The minimum time between two pops from backoff, so that frequent events cannot saturate a CPU.
+
+Source: kube-scheduler's default of 50 API requests per second.
+"""
 
 UNSCHEDULABLE_MAX_S = 300.0
 """Maximum time in the unschedulable queue, in case a queueing hint is missing. Source: as above."""
@@ -74,7 +80,7 @@ class Queued:
 
     pod: PodInfo
     number: int
-    """The pod's sequence number, in order of arrival."""
+    """The pod's sequence number, in order of arrival or of the last failure."""
     arrived_s: float = 0.0
     popped_s: float = 0.0
     """When the last attempt began."""
@@ -100,6 +106,8 @@ class SchedulingQueue:
         self._active: list[tuple[int, int, str]] = []  # heap; stale entries are skipped
         self._timers: list[tuple[float, int, str]] = []  # heap; stale entries are skipped
         self._unschedulable: dict[RejectionKey, dict[str, Queued]] = {}  # by uid
+        self._woken: OrderedDict[str, Queued] = OrderedDict()  # may skip their backoff; by uid
+        self._early_s = 0.0  # the earliest time for that
         self._arrivals = self._wakes = 0
         self.incoming: Counter[tuple[str, str]] = Counter()
         """The number of pods added to each sub-queue, by (sub-queue, event)."""
@@ -142,8 +150,7 @@ class SchedulingQueue:
         """
         queued = self._pods.get(pod.uid)
         if queued is None:
-            self._arrivals += 1
-            queued = self._pods[pod.uid] = Queued(pod, self._arrivals, now_s)
+            queued = self._pods[pod.uid] = Queued(pod, self._next_number(), now_s)
             self._activate(queued, "PodAdd")
             return
         is_unchanged = _has_same_requirements(queued.pod, pod)
@@ -164,13 +171,22 @@ class SchedulingQueue:
         It stays in flight until it is removed, or requeued as unschedulable or failed.
         """
         self._release(now_s)
+        queued = self._pop_active()
+        if queued is None and self._woken and self._early_s <= now_s:
+            self._early_s = now_s + EARLY_INTERVAL_S
+            self._activate(next(iter(self._woken.values())), "PopFromBackoffQ")
+            queued = self._pop_active()
+        if queued is not None:
+            queued.state = State.IN_FLIGHT
+            queued.attempts += 1
+            queued.popped_s, queued.wakes = now_s, self._wakes
+        return queued
+
+    def _pop_active(self) -> Queued | None:
         while self._active:
             _, number, uid = heapq.heappop(self._active)
             queued = self._pods.get(uid)
             if queued is not None and queued.number == number and queued.state is State.ACTIVE:
-                queued.state = State.IN_FLIGHT
-                queued.attempts += 1
-                queued.popped_s, queued.wakes = now_s, self._wakes
                 return queued
         return None
 
@@ -182,7 +198,9 @@ class SchedulingQueue:
         queued = self._pods.get(uid)
         if queued is not None and queued.wakes != self._wakes:
             self.failed(uid, now_s)
+            self._woken[uid] = queued
         elif queued is not None:
+            queued.number = self._next_number()
             queued.rejected_by = plugins or frozenset({NO_NODES})
             queued.backoff_until_s = now_s + self._backoff.after(queued.attempts)
             self._wait(queued, State.UNSCHEDULABLE, now_s + UNSCHEDULABLE_MAX_S, FAILURE)
@@ -197,6 +215,7 @@ class SchedulingQueue:
         """Requeue a pod with backoff after its binding failed."""
         queued = self._pods.get(uid)
         if queued is not None:
+            queued.number = self._next_number()
             due_s = now_s + self._backoff.after(queued.attempts)
             self._wait(queued, State.BACKING_OFF, due_s, FAILURE)
 
@@ -220,11 +239,20 @@ class SchedulingQueue:
                 continue
             if queued.backoff_until_s > now_s:
                 self._wait(queued, State.BACKING_OFF, queued.backoff_until_s, event)
+                self._woken[queued.pod.uid] = queued
             else:
                 self._activate(queued, event)
 
     def next_due_s(self) -> float | None:
-        """Return when the next timer expires; None if there is none."""
+        """Return when `pop` may next find a pod; None if only an event can bring one."""
+        due_s = self._next_timer_s()
+        return min(due_s, self._early_s) if self._woken and due_s is not None else due_s
+
+    def _next_number(self) -> int:
+        self._arrivals += 1
+        return self._arrivals
+
+    def _next_timer_s(self) -> float | None:
         while self._timers and not self._is_current(self._timers[0]):
             heapq.heappop(self._timers)
         return self._timers[0][0] if self._timers else None
@@ -237,15 +265,16 @@ class SchedulingQueue:
         for (name, size), pods in self._unschedulable.items():
             if not changes.isdisjoint(self._hints[name]) and (size is None or has_room(size)):
                 affected |= pods
-        return [*affected.values()]
+        return sorted(affected.values(), key=lambda each: (-each.pod.priority, each.number))
 
     def _release(self, now_s: float) -> None:
-        while (due_s := self.next_due_s()) is not None and due_s <= now_s:
+        while (due_s := self._next_timer_s()) is not None and due_s <= now_s:
             _, _, uid = heapq.heappop(self._timers)
             self._activate(self._pods[uid], "BackoffComplete")
 
     def _unindex(self, queued: Queued) -> None:
-        """Remove a pod from the index of unschedulable pods."""
+        """Remove a pod from the indexes of unschedulable and woken pods."""
+        self._woken.pop(queued.pod.uid, None)
         for each in queued.rejection_keys:
             del self._unschedulable[each][queued.pod.uid]
             if not self._unschedulable[each]:

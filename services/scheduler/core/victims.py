@@ -3,8 +3,7 @@
 Most plugins can report an excess, and how much of it each pod holds, so selection is arithmetic.
 The others are simulated on the cluster cache: pods are removed from the node and added back.
 
-Source: kube-scheduler plugins/defaultpreemption (SelectVictimsOnNode). Differs: terminating pods
-are the first victims.
+Source: kube-scheduler plugins/defaultpreemption (SelectVictimsOnNode).
 """
 
 from collections.abc import Callable, Iterable, Sequence

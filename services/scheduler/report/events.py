@@ -10,6 +10,9 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 
+NOTE_MAX = 1024
+"""The maximum length of an Event's message."""
+
 log = get_logger("scheduler")
 
 
@@ -38,19 +41,31 @@ class Reporter:
         text = f"waiting for binding conditions for device on node {node}"
         self._event(pod, "Normal", "BindingConditionsPending", text)
 
-    async def failed(self, pod: Pod, reason: str, message: str, *, nominated: str = "") -> None:
+    async def failed(
+        self, pod: Pod, reason: str, message: str, *, nominated: str = "", is_stale: bool = False
+    ) -> None:
         """Record FailedScheduling, and set the PodScheduled condition with `reason`.
 
-        `nominated` is the new nominatedNodeName: empty clears it.
+        `nominated` is the new nominatedNodeName: empty clears it. `is_stale` means that the
+        field may have been written since `pod` was read.
         """
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         log.info("pod not bound", pod=name, reason=reason, message=message)
-        self._event(pod, "Warning", "FailedScheduling", message)
+        note = message if len(message) <= NOTE_MAX else f"{message[: NOTE_MAX - 4]} ..."
+        self._event(pod, "Warning", "FailedScheduling", note)
         status = self._condition(pod, reason, message)
-        if nominated != pod.status.nominated_node_name:
+        if is_stale or nominated != pod.status.nominated_node_name:
             status["nominatedNodeName"] = nominated or None
-        if not status:
-            return
+        if status:
+            await self._patch(pod, status)
+
+    async def nominate(self, pod: Pod, node: str) -> None:
+        """Set a pod's nominatedNodeName, after the reports of its earlier attempts."""
+        await self.flush(pod.metadata.uid)
+        await self._patch(pod, {"nominatedNodeName": node})
+
+    async def _patch(self, pod: Pod, status: Json) -> None:
+        name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         uid, done = pod.metadata.uid, asyncio.Event()
         patch = {"metadata": {"uid": uid}, "status": status}
         self._patches.setdefault(uid, set()).add(done)

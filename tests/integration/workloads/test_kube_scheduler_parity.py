@@ -18,7 +18,11 @@ from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins.registry import profile_of
-from pybernetes.services.scheduler.core.preemption import Declined, PreemptionEvaluator
+from pybernetes.services.scheduler.core.preemption import (
+    Declined,
+    PreemptionEvaluator,
+    declined_message,
+)
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
 from pybernetes.services.scheduler.core.settings.configuration import settings_of
 from tests.support import generated_clusters as generated
@@ -121,6 +125,11 @@ class World:
         path = f"/api/v1/namespaces/{meta.namespace}/pods/{meta.name}?gracePeriodSeconds=0"
         self.api.request("DELETE", path)
 
+    def message(self, pod: PodInfo, result: Unschedulable) -> str:
+        evaluator = PreemptionEvaluator(self.cluster, Nominations(self.cluster), self.rng)
+        text = evaluator.choose(pod, result, self.profile).message
+        return declined_message(result, self.profile, "no new claims to deallocate", text)
+
     def scores(self, pod: PodInfo, names: Any) -> dict[str, dict[str, int]]:
         nodes = [node for node in self.cluster.snapshot() if node.name in names]
         by_node: dict[str, dict[str, int]] = {node.name: {} for node in nodes}
@@ -189,7 +198,7 @@ def test_feasible_nodes_and_scores_match_kube_scheduler(world: World) -> None:
         upstream = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
         actual = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
         if isinstance(actual, Unschedulable):
-            assert upstream.message.startswith(actual.message), pod.spec
+            assert upstream.message == world.message(PodInfo.of(pod), actual), pod.spec
             world.remove(pod)
             continue
         assert len(actual.totals) == upstream.feasible, (actual.totals, upstream.message, pod.spec)
@@ -209,7 +218,7 @@ def test_columnar_scoring_of_many_nodes_matches_kube_scheduler(world: World) -> 
         upstream = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
         actual = decide(PodInfo.of(pod), world.profile, world.cluster, nominations, world.rng)
         if isinstance(actual, Unschedulable):
-            assert upstream.message.startswith(actual.message), pod.spec
+            assert upstream.message == world.message(PodInfo.of(pod), actual), pod.spec
             world.remove(pod)
             continue
         assert upstream.node in actual.totals, pod.spec

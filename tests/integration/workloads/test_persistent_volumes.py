@@ -153,11 +153,7 @@ def test_pv_deleted_before_its_pvc_honors_the_reclaim_policy(pyb: Pyb, policy: s
 
 def test_pod_is_unschedulable_until_its_pvc_exists(pyb: Pyb) -> None:
     pyb.apply(pod("early", "late"))
-    message = (
-        '0/2 nodes are available: persistentvolumeclaim "late" not found. '
-        "no new claims to deallocate, preemption: "
-        "0/2 nodes are available: 2 Preemption is not helpful for scheduling."
-    )
+    message = '0/2 nodes are available: persistentvolumeclaim "late" not found. not found'
     pyb.wait(
         Pod,
         "early",

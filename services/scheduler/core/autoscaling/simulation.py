@@ -11,7 +11,9 @@ from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.contracts.node_groups import NodeGroup
 
 from ..cluster import Cluster
+from ..devices.allocate import AllocationError
 from ..framework import DEFAULT_NAME, NodeInfo, PodInfo, Profile, Rejection, scheduler_of
+from ..plugins.dynamic_resources import DynamicResources
 from ..schedule import first_rejection
 
 DaemonPods = Callable[[Node], Iterable[Pod]]
@@ -118,7 +120,10 @@ class Simulation:
         for each in profile.prefilters:
             if rejected := each.prefilter(pod):
                 return rejected
-        return first_rejection(pod, node, profile)
+        try:
+            return first_rejection(pod, node, profile)
+        except AllocationError as error:  # one pod's claim must not stop the autoscaler
+            return Rejection(DynamicResources.name, (str(error),), is_final=True)
 
     def place(self, pod: PodInfo, names: list[str], beside: Sequence[PodInfo] = ()) -> str:
         """Put a pod on the last of the nodes that fits; return its name, or "".

@@ -10,7 +10,7 @@ from itertools import chain
 
 from pybernetes.primitives.dataclass import dataclass
 
-from ..framework import NodeInfo
+from ..framework import NodeInfo, PluginError
 from . import capacity
 from .chosen import AllocatedDevice, Chosen
 from .pools import Pools
@@ -30,7 +30,14 @@ CANNOT_ALLOCATE = "cannot allocate all claims"
 INVALID = "invalid resource pools were encountered"
 
 
-class _SearchAborted(Exception):
+class AllocationError(PluginError):
+    """A claim cannot be evaluated, which fails the pod's attempt on all nodes."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(f'running "DynamicResources" filter plugin: {text}')
+
+
+class _OutOfBudget(Exception):
     """Aborts the search on a node."""
 
 
@@ -44,14 +51,15 @@ class SearchBudget:
 def allocate(
     claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage, budget: SearchBudget
 ) -> list[list[AllocatedDevice]] | str:
-    """Return the devices for each ResourceClaim, or the reason why the node has none."""
+    """Return the devices for each ResourceClaim, or why the node has none.
+
+    Raises AllocationError.
+    """
     search = _Search(claims, node, pools, usage)
     search.backtracks_left = BACKTRACKS_PER_NODE + budget.backtracks_left
     try:
         return search.chosen.allocated if search.run() else search.failure_reason
-    except _SearchAborted as error:
-        return str(error)
-    except RecursionError:
+    except (_OutOfBudget, RecursionError):
         return TIMED_OUT
     finally:
         budget.backtracks_left = min(budget.backtracks_left, search.backtracks_left)
@@ -96,7 +104,7 @@ class _Search:
                 minimum += min(numbers)
             if minimum > RESULTS_MAX:
                 text = f"claim {pending.key}: number of requested devices {minimum}"
-                raise _SearchAborted(f"{text} exceeds the claim limit of {RESULTS_MAX}")
+                raise AllocationError(f"{text} exceeds the claim limit of {RESULTS_MAX}")
         return self._request(0, 0)
 
     def _request(self, claim: int, request: int) -> bool:
@@ -144,7 +152,7 @@ class _Search:
             self.chosen.undo(claim)
             self.backtracks_left -= 1
             if self.backtracks_left <= 0:
-                raise _SearchAborted(TIMED_OUT)
+                raise _OutOfBudget
             if not class_request.is_admin:
                 failed.add(self._equivalence_key(candidate))
         return False
@@ -194,7 +202,7 @@ class _Search:
                 key = self._claims[claim].key
                 text = f"claim {key}, request {class_request.name}: asks for all devices"
                 name = "/".join(pool.id)
-                raise _SearchAborted(f"{text}, but resource pool {name} is currently {state}")
+                raise AllocationError(f"{text}, but resource pool {name} is currently {state}")
             for part in parts:
                 for each in part.selected(class_request.selectors, self._node):
                     candidate = self._checked(claim, class_request, each)
@@ -208,12 +216,12 @@ class _Search:
     def _checked(
         self, claim: int, class_request: ClassRequest, candidate: Candidate | SelectorError
     ) -> Candidate:
-        """Return the candidate, or abort the search if its selector failed to evaluate."""
+        """Return the candidate, or raise AllocationError if its selector failed to evaluate."""
         if isinstance(candidate, Candidate):
             return candidate
         name = class_request.device_class.metadata.name
         source = f"class {name}" if candidate.is_of_class else f"claim {self._claims[claim].key}"
-        raise _SearchAborted(f"{source}: {candidate.text}")
+        raise AllocationError(f"{source}: {candidate.text}")
 
     def _equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
         """Return a key that is equal for free devices that are interchangeable in this search."""

@@ -37,6 +37,7 @@ class Candidate:
 class SelectorError:
     """A selector that failed to evaluate for a device."""
 
+    candidate: Candidate
     is_of_class: bool
     """Whether the selector is the DeviceClass's rather than the ResourceClaim's."""
     text: str
@@ -113,7 +114,7 @@ class Part:
                 each
                 for resource_slice in self._slices
                 for each in resource_slice.selected(selectors)
-                if isinstance(each, SelectorError) or not usage.is_exclusive(each.id)
+                if not usage.is_exclusive(_candidate(each).id)
             ]
         return self._at(node, self._free[selectors])
 
@@ -122,11 +123,7 @@ class Part:
     ) -> Sequence[Candidate | SelectorError]:
         if self._node_selection is not None:
             return candidates
-        return [
-            each
-            for each in candidates
-            if isinstance(each, SelectorError) or reaches(each.node_selection, node)
-        ]
+        return [each for each in candidates if reaches(_candidate(each).node_selection, node)]
 
 
 def reaches(node_selection: NodeSelection, node: NodeInfo) -> bool:
@@ -137,6 +134,10 @@ def reaches(node_selection: NodeSelection, node: NodeInfo) -> bool:
     if is_everywhere or selector is None:
         return bool(is_everywhere)
     return any(matches(term, node) for term in selector.node_selector_terms)
+
+
+def _candidate(result: Candidate | SelectorError) -> Candidate:
+    return result if isinstance(result, Candidate) else result.candidate
 
 
 def _selected(
@@ -162,7 +163,11 @@ def _evaluate(candidate: Candidate, selectors: Selectors) -> bool | SelectorErro
                 if not cel.selects(expression, device):
                     return False
             except CompileError as error:
-                return SelectorError(is_of_class, f"selector #{index}: CEL compile error: {error}")
+                return SelectorError(
+                    candidate, is_of_class, f"selector #{index}: CEL compile error: {error}"
+                )
             except (EvaluationError, CostExceeded) as error:
-                return SelectorError(is_of_class, f"selector #{index}: CEL runtime error: {error}")
+                return SelectorError(
+                    candidate, is_of_class, f"selector #{index}: CEL runtime error: {error}"
+                )
     return True

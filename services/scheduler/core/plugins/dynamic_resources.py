@@ -1,7 +1,6 @@
 """DynamicResources (DRA): selects nodes where a pod's devices are, or can be allocated.
 
-Source: kube-scheduler plugin of the same name. Differs: a selector that fails to evaluate rejects
-only the nodes with the affected devices, not all nodes.
+Source: kube-scheduler plugin of the same name.
 """
 
 from collections.abc import Collection, Iterable, Mapping

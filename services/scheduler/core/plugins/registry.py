@@ -43,6 +43,9 @@ DEFAULTS: Final = tuple(
     )
 )
 
+NOMINATES_WAITING_SINCE: Final = 35
+"""The first minor release in which NominatedNodeNameForExpectation is on."""
+
 _FILTERS: Final = "pre_filter filter"
 _SCORES: Final = "pre_score score"
 POINTS: Final[Mapping[str, str]] = {
@@ -139,6 +142,9 @@ def profile_of(
         devices=settings.args_of(args.DynamicResourcesArgs)
         if all("DynamicResources" in each for each in binding)
         else None,
+        deallocates="DynamicResources" in at("post_filter")
+        and not release.disables("DynamicResourceAllocation"),
+        nominates_waiting=release.minor >= NOMINATES_WAITING_SINCE,
     )
 
 

@@ -19,10 +19,6 @@ from .extenders import Extender, validate_extenders
 from .part import FieldErrors, Part, decode, forbidden, invalid
 from .plugins import REMOVED, Plugins
 
-BACKOFF_INITIAL_S: Final = 1
-BACKOFF_MAX_S: Final = 10
-"""Kubernetes' defaults, for validating a file that sets only one of the two."""
-
 _WITHOUT_EFFECT: Final = frozenset(
     {
         *("clientConnection", "leaderElection", "parallelism", "percentageOfNodesToScore"),
@@ -138,8 +134,8 @@ def _backoff_errors(file: _File) -> FieldErrors:
     initial_s, max_s = file.pod_initial_backoff_seconds, file.pod_max_backoff_seconds
     if initial_s is not None and initial_s <= 0:
         yield invalid("podInitialBackoffSeconds", initial_s, "must be greater than 0")
-    longest_s = BACKOFF_MAX_S if max_s is None else max_s
-    if longest_s < (BACKOFF_INITIAL_S if initial_s is None else initial_s):
+    longest_s = int(BACKOFF.max_s) if max_s is None else max_s
+    if longest_s < (BACKOFF.initial_s if initial_s is None else initial_s):
         detail = "must be greater than or equal to PodInitialBackoffSeconds"
         yield invalid("podMaxBackoffSeconds", longest_s, detail)
 

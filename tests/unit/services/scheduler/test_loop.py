@@ -243,7 +243,7 @@ async def test_rejected_binding_forgets_the_assumed_pod_and_retries(
         fake.put(Pod, pod_tree("web", requests={"cpu": "1"}))
         await watch_until(fake, lambda: node_of(fake, "web") == "node-0")
         await watch_until(fake, lambda: bool(messages(fake, "Scheduled")))
-    assert messages(fake, "FailedScheduling") == ["binding rejected: not now"]
+    assert messages(fake, "FailedScheduling") == ['running Bind plugin "DefaultBinder": not now']
 
 
 async def test_assumed_pods_prevent_overcommitting_a_node(fake: FakeObjects) -> None:
@@ -381,7 +381,9 @@ async def test_binding_conditions_delay_binding_and_a_failure_reallocates(
         report_condition("Broken")
         await watch_until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         message = 'device binding failed: claim=c, reason=Checked, message="it is so"'
-        assert messages(fake, "FailedScheduling") == [message]
+        assert messages(fake, "FailedScheduling") == [
+            f'running PreBind plugin "DynamicResources": {message}'
+        ]
         await watch_until(fake, lambda: bool(claim().status.reserved_for))
         assert node_of(fake, "web") == ""
         report_condition("Attached")

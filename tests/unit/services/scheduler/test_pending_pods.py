@@ -125,6 +125,7 @@ async def test_a_victim_that_is_not_bound_yet_is_requeued(fake, needs):
         await watch_until(fake, lambda: node_of(fake, "second") == "a")
         assert fake.get(Pod, "first", "default").metadata.deletion_timestamp is None
         await watch_until(fake, lambda: "Insufficient" in str(fake.get(Pod, "first", "default")))
+        await watch_until(fake, lambda: "scheduler memory" in str(messages(fake, "Preempted")))
     assert (node_of(fake, "first"), gpu(fake).status.allocation) == ("", None)
 
 
@@ -146,7 +147,9 @@ async def test_the_wait_for_a_volume_ends_when_the_node_is_deleted(fake):
         await start_waiting(fake, VOLUME)
         fake.remove(Node, "a")
         await watch_until(fake, lambda: messages(fake, "FailedScheduling"))
-    assert messages(fake, "FailedScheduling")[0] == 'binding volumes: node "a" not found'
+    assert messages(fake, "FailedScheduling")[0] == (
+        'running PreBind plugin "VolumeBinding": binding volumes: node "a" not found'
+    )
 
 
 async def test_a_binding_does_not_overtake_the_report_of_a_failed_attempt(monkeypatch):
@@ -220,3 +223,26 @@ async def test_a_volume_is_provisioned_only_where_its_driver_reports_capacity(fa
         else:
             fake.put(CSIStorageCapacity, enough)
         await watch_until(fake, lambda: selected_node(fake) == "a")
+
+
+@pytest.mark.parametrize("needs", [VOLUME, DEVICE])
+async def test_a_waiting_pod_is_nominated_until_its_binding_fails(fake, needs):
+    def status():
+        return fake.get(Pod, "first", "default").status
+
+    async with scheduling(fake):
+        await start_waiting(fake, needs)
+        assert status().nominated_node_name == "a"
+        fake.put(Pod, pod_tree("second", requests=CPU, priority=5))
+        await watch_until(fake, lambda: status().conditions)
+        assert status().nominated_node_name == ""
+
+
+async def test_the_binding_timeout_counts_from_the_allocation(fake):
+    result = {"request": "one", "driver": "d", "pool": "p", "device": "x"}
+    devices = {"results": [result | {"bindingConditions": ["Attached"]}]}
+    allocation = {"devices": devices, "allocationTimestamp": "2020-02-02T00:00:00Z"}
+    fake.put(ResourceClaim, msgspec.to_builtins(gpu(fake)) | {"status": {"allocation": allocation}})
+    async with scheduling(fake):
+        await refuse(fake, pod_tree("first", **DEVICE))
+    assert messages(fake, "FailedScheduling")[0].endswith("device binding timeout: claim=gpu")

@@ -8,12 +8,19 @@ import msgspec
 import pytest
 
 from pybernetes.api.policy_v1 import PodDisruptionBudget
+from pybernetes.machinery.releases import Release
 from pybernetes.services.scheduler.core.cluster import Cluster
-from pybernetes.services.scheduler.core.framework import PodInfo
+from pybernetes.services.scheduler.core.framework import PodInfo, Rejection
 from pybernetes.services.scheduler.core.nominations import Nominations
-from pybernetes.services.scheduler.core.plugins.registry import default_profile
-from pybernetes.services.scheduler.core.preemption import Declined, Preemption, PreemptionEvaluator
+from pybernetes.services.scheduler.core.plugins.registry import default_profile, profile_of
+from pybernetes.services.scheduler.core.preemption import (
+    Declined,
+    Preemption,
+    PreemptionEvaluator,
+    declined_message,
+)
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
+from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
 from tests.support.builders import node, pod
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -141,13 +148,13 @@ def test_nomination_blocks_pods_of_equal_or_lower_priority() -> None:
     assert isinstance(world.schedule(pod_info("same", 5)), Assigned)
 
 
-def test_terminating_pods_are_the_first_victims_and_are_waited_for() -> None:
+def test_terminating_pods_are_ordinary_victims_and_preempted_ones_are_waited_for() -> None:
     world = World("a")
     world.run("old", "a", 0, "2")
     world.run("leaving", "a", 3, "2")
     world.terminate("leaving")
     new = pod_info("new", 9, "2")
-    assert world.victims(new) == ("a", set())
+    assert world.victims(new) == ("a", {"old"})
     world.nominations.set(new, "a")
     world.evaluator.evicted.add("leaving")
     choice = world.choose(new)
@@ -199,3 +206,59 @@ def test_victim_set_is_sufficient_and_minimal(seed: int) -> None:
             for each in world.cluster.snapshot()
         )
     assert preemptions
+
+
+def test_the_pod_that_started_last_is_the_victim():
+    world = World("a", "b")
+    for name, on, day in (
+        ("first", "a", 1),
+        ("third", "a", 3),
+        ("second", "b", 2),
+        ("new", "b", 0),
+    ):
+        world.run(name, on, 0, "2")
+        running = world.cluster.pod(name).pod
+        status = msgspec.structs.replace(
+            running.status, start_time=NOW.replace(day=day) if day else None
+        )
+        world.cluster.set_pod(msgspec.structs.replace(running, status=status))
+    assert world.victims(pod_info("x", 1, "2")) == ("b", {"new"})
+    assert world.victims(pod_info("x", 1, "4")) == ("b", {"second", "new"})
+    assert world.victims(pod_info("x", 1, "2", nodeSelector={"host": "a"})) == ("a", {"third"})
+
+
+@pytest.mark.parametrize(
+    ("selector", "labels"),
+    [({}, {"app": "db"}), ({"matchExpressions": [{"key": "x", "operator": "DoesNotExist"}]}, {})],
+)
+def test_preemption_ignores_pdbs_for_empty_selectors_and_labels(selector, labels):
+    world = World("a")
+    world.run("old", "a", 0, "4", labels=labels)
+    pdb = {"metadata": {"namespace": "default"}, "spec": {"selector": selector}}
+    world.evaluator.pdbs["default/all"] = msgspec.convert(pdb, PodDisruptionBudget)
+    assert world.choose(pod_info("new", 1)).violations == 0
+
+
+def test_a_node_without_the_topology_label_is_not_in_the_empty_domain():
+    terms = [{"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "rack"}]
+    rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+    world = World("a")
+    world.cluster.set_node(node("b", labels={"rack": ""}))
+    world.run("web", "b", 9, labels={"app": "web"})
+    world.run("low", "a", 0, "4")
+    assert world.victims(pod_info("new", 1, affinity=rule)) == ("a", {"low"})
+
+
+@pytest.mark.parametrize(
+    ("minor", "plugin", "ending"),
+    [
+        (36, "VolumeBinding", "no. not found"),
+        (36, "DynamicResources", "no. no claims, preemption: no victims"),
+        (33, "VolumeBinding", "no. preemption: no victims"),
+    ],
+)
+def test_the_message_has_the_text_of_each_post_filter_that_runs(minor, plugin, ending):
+    profile = profile_of(Cluster(), ProfileSettings(), release=Release(minor))
+    result = Unschedulable({"a": Rejection(plugin, ("no",))}, is_for_all=True)
+    message = declined_message(result, profile, "no claims", "no victims")
+    assert message == f"0/1 nodes are available: {ending}"

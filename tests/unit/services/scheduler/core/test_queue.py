@@ -5,7 +5,12 @@ import pytest
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
 from pybernetes.services.scheduler.core.plugins.registry import default_profile
-from pybernetes.services.scheduler.core.queue import UNSCHEDULABLE_MAX_S, SchedulingQueue, State
+from pybernetes.services.scheduler.core.queue import (
+    EARLY_INTERVAL_S,
+    UNSCHEDULABLE_MAX_S,
+    SchedulingQueue,
+    State,
+)
 from tests.support.builders import node, pod
 
 HINTS = {"Fit": frozenset({Change.POD_REMOVED}), "Taint": frozenset({Change.NODE_TAINTS})}
@@ -79,14 +84,13 @@ def test_backoff_doubles_with_each_attempt() -> None:
     now_s, waits = 0.0, []
     for _ in range(8):
         assert popped(queue, now_s) == "a"
-        queue.mark_unschedulable("a", frozenset({"Fit"}), now_s)
-        queue.wake(frozenset({Change.POD_REMOVED}), now_s)
+        queue.failed("a", now_s)
         assert queue.state_of("a") is State.BACKING_OFF
         due_s = queue.next_due_s()
         assert due_s is not None
         waits.append(round(due_s - now_s, 1))
         now_s = due_s
-    assert waits == [0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10.0, 10.0]
+    assert waits == [1, 2, 4, 8, 10, 10, 10, 10]
 
 
 def test_unschedulable_pod_is_retried_after_the_maximum_wait() -> None:
@@ -123,8 +127,8 @@ def test_failed_pod_is_requeued_after_its_backoff() -> None:
     queue = queue_of(info("a"))
     popped(queue)
     queue.failed("a", 5.0)
-    assert popped(queue, 5.1) is None
-    assert popped(queue, 5.3) == "a"
+    assert popped(queue, 5.9) is None
+    assert popped(queue, 6.0) == "a"
 
 
 def test_queue_counts_pods_by_state_plugin_and_event() -> None:
@@ -157,3 +161,23 @@ def test_a_change_during_an_attempt_leads_to_another_attempt(is_relabelled: bool
         queue.mark_unschedulable("web", frozenset({"Extender"}), now_s)
         assert queue.state_of("web") is state
         queue.pop(now_s + 5)
+
+
+def test_woken_pods_skip_their_backoff_while_no_pod_is_active():
+    queue = queue_of(info("low"), info("high", priority=1), info("gone"))
+    while uid := popped(queue):
+        queue.mark_unschedulable(uid, frozenset({"Fit"}), 0.0)
+    queue.wake(frozenset({Change.POD_REMOVED}), 0.0)
+    queue.remove("gone")
+    queue.set(info("new"))
+    assert [popped(queue) for _ in range(3)] == ["new", "high", None]
+    assert queue.next_due_s() == EARLY_INTERVAL_S
+    assert popped(queue, EARLY_INTERVAL_S) == "low"
+    assert (popped(queue, 0.5), queue.next_due_s()) == (None, None)
+
+
+def test_a_failed_pod_queues_behind_the_pods_that_were_waiting():
+    queue = queue_of(info("a"), info("b"))
+    queue.failed(popped(queue), 0.0)
+    queue.set(info("c"))
+    assert [popped(queue, 30.0) for _ in range(3)] == ["b", "a", "c"]

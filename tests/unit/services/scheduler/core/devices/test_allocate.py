@@ -7,7 +7,7 @@ import pytest
 
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.services.scheduler.core.devices.inventory import Devices
-from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
+from pybernetes.services.scheduler.core.framework import NodeInfo, PluginError, PodInfo
 from pybernetes.services.scheduler.core.plugins.dynamic_resources import DynamicResources
 from pybernetes.services.scheduler.core.plugins.node_resources import NodeResourcesFit
 from tests.support import builders
@@ -89,7 +89,10 @@ def node_info(name: str = "n") -> NodeInfo:
 def allocation(devices: Devices, *claims: str, node_name: str = "n") -> str:
     """Return a pod's allocation on a node as `request=device` pairs, or the failure reason."""
     needs = devices.needs(consumer(*claims))
-    result = needs if isinstance(needs, str) else devices.find(needs, node_info(node_name))
+    try:
+        result = needs if isinstance(needs, str) else devices.find(needs, node_info(node_name))
+    except PluginError as error:
+        return str(error).replace('running "DynamicResources" filter plugin', "error")
     if isinstance(result, str):
         return result
     return " ".join(
@@ -115,7 +118,7 @@ SIZES = pool(
         (
             [SIZES],
             [request(cel="device.attributes['d'].weight == 2")],
-            "claim default/c: selector #0: CEL runtime error: no such key: weight",
+            "error: claim default/c: selector #0: CEL runtime error: no such key: weight",
         ),
         ([SIZES], [request(allocationMode="All")], "r=a r=b r=c"),
         ([SIZES], [request(), request("s", allocationMode="All")], NONE),
@@ -124,8 +127,8 @@ SIZES = pool(
         (
             [pool("a", slices=2)],
             [request(allocationMode="All")],
-            "claim default/c, request r: asks for all devices, but resource pool d/p is currently "
-            "being updated",
+            "error: claim default/c, request r: asks for all devices, but resource pool d/p is "
+            "currently being updated",
         ),
         ([pool("a", slices=2)], [request()], NONE),
         ([pool("a", slices=2, called="x"), pool("b", slices=2, called="y")], [request()], "r=a"),
@@ -151,7 +154,7 @@ SIZES = pool(
         (
             [pool(*(f"{number}" for number in range(40)))],
             [request(count=33)],
-            "claim default/c: number of requested devices 33 exceeds the claim limit of 32",
+            "error: claim default/c: number of requested devices 33 exceeds the claim limit of 32",
         ),
     ],
 )
@@ -315,3 +318,13 @@ def test_extended_resources_are_backed_by_a_device_class() -> None:
     assert rejection.reasons == ("Insufficient example.com/gpu",)
     assert not isinstance(needs := devices.needs(web), str)
     assert needs.at(has_some) == ()
+
+
+def test_a_selector_is_not_evaluated_for_devices_that_cannot_be_used():
+    elsewhere = device("far") | {"nodeName": "m"}
+    here = [each | {"nodeName": "n"} for each in (device("taken"), device("free", size=1))]
+    slices = pool(elsewhere, *here, perDeviceNodeSelection=True)
+    devices = inventory(slices, claim(request(), name="x"), claim(request(deviceClassName="small")))
+    assert allocation(devices, "c").startswith("error: class small: selector #0")
+    devices.assume(consumer("x", name="first"), node_info())
+    assert allocation(devices, "c") == "r=free"
