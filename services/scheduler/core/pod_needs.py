@@ -73,9 +73,9 @@ def held_spec(pod: Pod) -> PodSpec:
         largest = _largest(desired, [status.resources.requests, status.allocated_resources], pod)
         requests = {name: largest.get(name, "0") for name in desired}
         spec = replace(spec, resources=ResourceRequirements(requests=requests))
-    if not status.container_statuses:
-        return spec
     statuses = (*status.init_container_statuses, *status.container_statuses)
+    if not statuses:
+        return spec
     held: dict[str, Container] = {}
     for each in (*spec.containers, *filter(resources.is_sidecar, spec.init_containers)):
         for actual in statuses:

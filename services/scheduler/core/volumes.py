@@ -173,7 +173,8 @@ class Volumes:
                 return f'persistentvolume "{name}" not found'
             if int(found.metadata.resource_version) < written.get(name, 0):
                 return None
-            if not volumes.is_for(found, pvc):
+            ref = found.spec.claim_ref
+            if ref is None or not ref.uid or not volumes.is_for(found, pvc):
                 return f'ClaimRef got reset for pv "{name}"'
         for pvc in (*(pvc for _, pvc in plan.bindings), *plan.provisions):
             name, current = pvc.metadata.name, self.claims.get(key_of(pvc))

@@ -28,6 +28,7 @@ class FitForm:
     def __init__(self, plugin: NodeResourcesFit, strategy: ScoringStrategy) -> None:
         self._plugin = plugin
         self._strategy = strategy
+        self._extended = [each.name for each in strategy.resources if "/" in each.name]
         self._rates: Ints | None = None
         """The score for each utilization percentage, with RequestedToCapacityRatio."""
         if (ratio := strategy.requested_to_capacity_ratio) is not None:
@@ -77,6 +78,8 @@ class FitForm:
         scored = scored_requests(pod)
         requested = tuple(scored.get(each.name, 0) for each in self._strategy.resources)
         vectorised, one = partial(self._scores, requested, table), partial(self._plugin.score, pod)
+        if any(scored.get(name) and table.is_backed_by_dra(name) for name in self._extended):
+            return table.each(one, rows)
         return table.computed((self, requested), vectorised, one)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
@@ -114,6 +117,7 @@ class BalancedForm:
     def __init__(self, plugin: BalancedAllocation) -> None:
         self._plugin = plugin
         self._resources = plugin.resources
+        self._extended = [name for name in plugin.resources if "/" in name]
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by how balanced their resource utilization is; 100 is even."""
@@ -121,6 +125,8 @@ class BalancedForm:
         if not any(requested):
             return 0
         vectorised, one = partial(self._scores, requested, table), partial(self._plugin.score, pod)
+        if any(pod.requests.get(name) and table.is_backed_by_dra(name) for name in self._extended):
+            return table.each(one, rows)
         return table.computed((self, requested), vectorised, one)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:

@@ -2,6 +2,7 @@
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, ItemsView, Iterable
+from functools import partial
 from typing import TypeAlias
 
 import numpy as np
@@ -123,6 +124,10 @@ class Table:
         """Return each node's requested amount for scoring, with default requests applied."""
         return self._amount(2, resource)
 
+    def is_backed_by_dra(self, resource: str) -> bool:
+        """Whether devices provide a resource too; the table does not count those."""
+        return resource in self._cluster.devices.extended
+
     def column(
         self, key: Hashable, compute: Callable[[NodeInfo], int], *, with_pods: bool = False
     ) -> Ints:
@@ -130,12 +135,12 @@ class Table:
 
         `with_pods` means that the number also depends on the node's pods.
         """
+        return self.computed(key, partial(self.each, compute), compute, with_pods=with_pods)
 
-        def compute_rows(rows: Ints) -> Ints:
-            nodes = (self.nodes[row] for row in rows.tolist())
-            return np.fromiter(map(compute, nodes), np.int64, len(rows))
-
-        return self.computed(key, compute_rows, compute, with_pods=with_pods)
+    def each(self, compute: Callable[[NodeInfo], int], rows: Ints) -> Ints:
+        """Return a number for each of the rows, computed node by node."""
+        nodes = (self.nodes[row] for row in rows.tolist())
+        return np.fromiter(map(compute, nodes), np.int64, len(rows))
 
     def computed(
         self,

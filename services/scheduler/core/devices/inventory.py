@@ -23,8 +23,9 @@ from .chosen import AllocatedDevice
 from .extended import ExtendedResources, claim_name
 from .needs import Needs
 from .pools import Pools
-from .requests import PendingClaim, resolve_claim
+from .requests import PendingClaim, expressions, resolve_claim
 from .results import allocation
+from .slices import Candidate
 from .usage import Usage
 
 CONSUMERS_MAX = 256
@@ -141,6 +142,22 @@ class Devices:
     def nodes(self) -> Collection[str] | None:
         """The nodes that have devices; None if each node must be checked."""
         return self._pools.nodes
+
+    def count(self, resource: str, node: NodeInfo) -> tuple[int, int]:
+        """Return how many of a node's devices back an extended resource, and how many are used."""
+        device_class = self.extended.classes_for({resource: 1}).get(resource)
+        if device_class is None:
+            return 0, 0
+        selectors, usage = (expressions(device_class.spec.selectors), ()), self._usage
+        ids = [
+            each.id
+            for _, parts in self._pools.at(node)
+            for part in parts
+            for each in part.selected(selectors, node)
+            if isinstance(each, Candidate)
+        ]
+        used = sum(usage.is_exclusive(each) or usage.consumed(each) is not None for each in ids)
+        return len(ids), used
 
     def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
         """Allocate devices on a node for all unallocated ResourceClaims, or return the failure."""

@@ -89,7 +89,7 @@ def _class_request(
     return ClassRequest(
         name,
         device_class,
-        (_expressions(device_class.spec.selectors), _expressions(request.selectors)),
+        (expressions(device_class.spec.selectors), expressions(request.selectors)),
         None if request.allocation_mode == ALL else request.count,
         request.tolerations,
         request.capacity.requests if request.capacity is not None else None,
@@ -97,5 +97,6 @@ def _class_request(
     )
 
 
-def _expressions(selectors: tuple[DeviceSelector, ...]) -> tuple[str, ...]:
+def expressions(selectors: tuple[DeviceSelector, ...]) -> tuple[str, ...]:
+    """Return the selectors' CEL expressions."""
     return tuple(each.cel.expression for each in selectors if each.cel is not None)

@@ -11,6 +11,7 @@ from pybernetes.rules.pod_resources import ALWAYS_SCORED
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..settings.arguments import NodeResourcesBalancedAllocationArgs
+from .node_resources import DeviceCounter, no_devices
 
 GAIN_SINCE = 36
 """The first minor release that scores the gain in balance: 75 if there is none, from 50 to 100."""
@@ -24,10 +25,14 @@ class BalancedAllocation:
     name = "NodeResourcesBalancedAllocation"
 
     def __init__(
-        self, args: NodeResourcesBalancedAllocationArgs | None = None, release: Release = DEFAULT
+        self,
+        args: NodeResourcesBalancedAllocationArgs | None = None,
+        release: Release = DEFAULT,
+        count_devices: DeviceCounter = no_devices,
     ) -> None:
         args = args or NodeResourcesBalancedAllocationArgs()
         self.resources = tuple(each.name for each in args.resources)
+        self._count_devices = count_devices
         self.scores_gain = release.minor >= GAIN_SINCE
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
@@ -39,8 +44,10 @@ class BalancedAllocation:
         for name in self.resources:
             requested = pod.requests.get(name, 0)
             has_requests |= requested > 0
-            if (requested or name in ALWAYS_SCORED) and (total := node.allocatable.get(name)):
-                used = node.requested.get(name, 0)
+            total, used = node.allocatable.get(name), node.requested.get(name, 0)
+            if not total:
+                total, used = self._count_devices(name, node)
+            if total and (requested or name in ALWAYS_SCORED):
                 before.append(used / total if used < total else 1.0)
                 used += requested
                 after.append(used / total if used < total else 1.0)

@@ -19,6 +19,13 @@ NAME = "NodeResourcesFit"
 SCALE = SCORE_MAX // 10
 """Scores in a shape are 0 to 10."""
 
+DeviceCounter = Callable[[str, NodeInfo], tuple[int, int]]
+"""Returns the numbers of all and of allocated DRA devices that back a resource on a node."""
+
+
+def no_devices(resource: str, node: NodeInfo) -> tuple[int, int]:
+    return 0, 0
+
 
 class NodeResourcesFit:
     """Rejects nodes with insufficient resources, and scores by the configured strategy."""
@@ -33,12 +40,13 @@ class NodeResourcesFit:
         args: NodeResourcesFitArgs | None = None,
         ignored: frozenset[str] = frozenset(),
         devices: Container[str] = (),
+        count_devices: DeviceCounter = no_devices,
     ) -> None:
         """`ignored` are additional resources that the filter skips.
 
         `devices` are extended resources that DRA can provide on nodes that do not advertise them.
         """
-        self.devices = devices
+        self.devices, self._count_devices = devices, count_devices
         args = args or NodeResourcesFitArgs()
         self._ignored = ignored | {*args.ignored_resources}
         self._ignored_groups = frozenset(args.ignored_resource_groups)
@@ -63,10 +71,15 @@ class NodeResourcesFit:
         total = weights = 0
         scored = scored_requests(pod)
         for each in self.strategy.resources:
-            allocatable, requested = node.allocatable.get(each.name), scored.get(each.name, 0)
-            if not allocatable or not (requested or each.name in ALWAYS_SCORED):
+            requested = scored.get(each.name, 0)
+            if not (requested or each.name in ALWAYS_SCORED):
                 continue
-            used = min(node.counted.get(each.name, 0) + requested, allocatable)
+            allocatable, used = node.allocatable.get(each.name), node.counted.get(each.name, 0)
+            if not allocatable:
+                allocatable, used = self._count_devices(each.name, node)
+            if not allocatable:
+                continue
+            used = min(used + requested, allocatable)
             score = self._rate(used, allocatable)
             if score or self._shape is None:
                 total += score * each.weight

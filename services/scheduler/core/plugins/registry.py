@@ -152,19 +152,23 @@ def _built_in(
     cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str], release: Release
 ) -> dict[str, Any]:
     """Return the in-tree plugins that are implemented as classes, by name."""
-    args_of = settings.args_of
+    args_of, devices = settings.args_of, cluster.devices
     plugins = (
         *(SchedulingGates(), NodeUnschedulable(), NodeName(), NodePorts(), TaintToleration()),
         NodeAffinity(args_of(args.NodeAffinityArgs)),
-        NodeResourcesFit(args_of(args.NodeResourcesFitArgs), ignored, cluster.devices.extended),
+        NodeResourcesFit(
+            args_of(args.NodeResourcesFitArgs), ignored, devices.extended, devices.count
+        ),
         VolumeRestrictions(cluster),
         NodeVolumeLimits(cluster.volumes, cluster.attachments),
         VolumeBinding(cluster.volumes),
         VolumeZone(cluster.volumes),
         PodTopologySpread(cluster, args_of(args.PodTopologySpreadArgs)),
         InterPodAffinity(cluster.counts, args_of(args.InterPodAffinityArgs)),
-        DynamicResources(cluster.devices),
-        BalancedAllocation(args_of(args.NodeResourcesBalancedAllocationArgs), release),
+        DynamicResources(devices),
+        BalancedAllocation(
+            args_of(args.NodeResourcesBalancedAllocationArgs), release, devices.count
+        ),
         ImageLocality(cluster.images),
     )
     return {each.name: each for each in plugins}

@@ -304,3 +304,10 @@ def test_an_inline_disk_has_one_writer_on_a_node(kind, used, wanted, conflicts):
     profile, expected = default_profile(cache), {"b"} if conflicts else {"a", "b"}
     assert {*schedule(info, cache.snapshot(), profile, Random(1)).totals} == expected
     assert {*Columns(cache).decide(info, profile, Nominations(cache), Random(1)).totals} == expected
+
+
+def test_a_binding_fails_if_the_claim_ref_loses_its_uid():
+    pvc = claim(of="manual")
+    disk = changed(volume("disk", "a"), claimRef={"namespace": "default", "name": "data"})
+    outcome = cluster(pvc, disk).volumes.outcome(Plan("a", bindings=((disk, pvc),)), {})
+    assert outcome == 'ClaimRef got reset for pv "disk"'

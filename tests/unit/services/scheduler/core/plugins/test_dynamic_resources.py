@@ -1,5 +1,6 @@
 """The DynamicResources plugin: claim readiness, device locality and assumed allocations."""
 
+from random import Random
 from typing import Any
 
 import msgspec
@@ -7,11 +8,25 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
+from pybernetes.services.scheduler.core.cluster import Cluster
+from pybernetes.services.scheduler.core.columns.decide import Columns
 from pybernetes.services.scheduler.core.devices.inventory import Devices
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
+from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins.dynamic_resources import DynamicResources
+from pybernetes.services.scheduler.core.plugins.registry import profile_of
+from pybernetes.services.scheduler.core.schedule import schedule
+from pybernetes.services.scheduler.core.settings.arguments import (
+    NodeResourcesBalancedAllocationArgs,
+    NodeResourcesFitArgs,
+    ResourceWeight,
+    ScoringStrategy,
+)
+from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
+from tests.support import builders
 from tests.support.builders import node
 
+GPU = "deviceclass.resource.kubernetes.io/gpu"
 NAMED = {"name": "gpu", "resourceClaimName": "c"}
 FROM_TEMPLATE = {"name": "gpu", "resourceClaimTemplateName": "one-gpu"}
 TERMINATING = {"deletionTimestamp": "2026-01-01T00:00:00Z"}
@@ -157,3 +172,44 @@ def test_node_that_satisfies_the_first_subrequest_scores_higher() -> None:
     nodes = [node for node in map(node_info, "abc") if plugin.filter(consumer, node) is None]
     scores = {node.name: plugin.score(consumer, node) for node in nodes}
     assert plugin.normalise(scores) == {"a": 87, "b": 100}
+
+
+@pytest.mark.parametrize(
+    ("args", "scores"),
+    [
+        (
+            {
+                "NodeResourcesFit": NodeResourcesFitArgs(
+                    scoring_strategy=ScoringStrategy(resources=(ResourceWeight(GPU),))
+                )
+            },
+            [50, 50, 75],
+        ),
+        (
+            {
+                "NodeResourcesBalancedAllocation": NodeResourcesBalancedAllocationArgs(
+                    resources=(ResourceWeight(GPU), ResourceWeight("cpu"))
+                )
+            },
+            [62, 69, 68],
+        ),
+    ],
+)
+def test_devices_that_back_an_extended_resource_are_scored_like_allocatable_ones(args, scores):
+    cluster = Cluster()
+    cluster.devices.set_class(msgspec.convert({"metadata": {"name": "gpu"}}, DeviceClass))
+    for name, count in (("a", 2), ("b", 4), ("c", 4)):
+        cluster.set_node(node(name))
+        tree = msgspec.to_builtins(gpu_on(name))
+        tree["spec"]["devices"] = [{"name": f"gpu-{number}"} for number in range(count)]
+        cluster.devices.set_slice(msgspec.convert(tree, ResourceSlice))
+    first, second = (PodInfo.of(builders.pod(name, requests={GPU: "1"})) for name in "xy")
+    cluster.assume(first, "b")
+    profile = profile_of(cluster, ProfileSettings(args=args))
+    plugin = next(each for each, _ in profile.scores if each.name in args)
+    assert [plugin.score(second, each) for each in cluster.snapshot()] == scores
+    expected = schedule(second, cluster.snapshot(), profile, Random(1)).totals
+    assert (
+        dict(Columns(cluster).decide(second, profile, Nominations(cluster), Random(1)).totals)
+        == expected
+    )

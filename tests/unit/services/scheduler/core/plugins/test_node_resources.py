@@ -124,3 +124,10 @@ def test_a_pod_level_resize_holds_the_larger_size(desired, reason, held):
         "conditions": [{"type": "PodResizePending", "reason": reason}],
     }
     assert PodInfo.of(msgspec.convert(tree, Pod)).requests == {"cpu": held}
+
+
+def test_a_shrinking_sidecar_holds_its_size_before_other_containers_have_a_status():
+    tree = pod_tree(initContainers=[container("1", "Always")])
+    applied = {"name": "c1", "resources": {"requests": {"cpu": "3"}}}
+    tree["status"]["initContainerStatuses"] = [applied]
+    assert PodInfo.of(msgspec.convert(tree, Pod)).requests == {"cpu": 3000}
