@@ -297,7 +297,7 @@ class Volumes:
 
 
 def matches_node_affinity(volume: PersistentVolume, node: NodeInfo) -> bool:
-    """Whether a node matches a PV's node affinity."""
+    """Whether a node matches a PV's node affinity. Differs: Kubernetes ignores `matchFields`."""
     affinity = volume.spec.node_affinity
     if affinity is None or affinity.required is None:
         return True

@@ -1,6 +1,7 @@
 """NodeAffinity: required and preferred node affinity, by node labels.
 
 Source: kube-scheduler plugin of the same name, component-helpers/scheduling/corev1/nodeaffinity.
+Differs: a preferred term with an invalid value does not fail the pod's attempt.
 """
 
 from collections.abc import Mapping

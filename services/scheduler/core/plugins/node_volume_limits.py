@@ -1,6 +1,7 @@
 """NodeVolumeLimits: enforces a node's limit of attached volumes for each CSI driver.
 
-Source: kube-scheduler plugin of the same name.
+Source: kube-scheduler plugin of the same name. Differs: a volume of the pod that is still attached
+to the node counts once, not twice.
 """
 
 from collections import Counter

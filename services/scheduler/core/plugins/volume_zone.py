@@ -1,6 +1,6 @@
 """VolumeZone: a PV with a zone label can be used only in that zone.
 
-Source: kube-scheduler plugin of the same name.
+Source: kube-scheduler plugin of the same name. Differs: it also checks ephemeral volumes.
 """
 
 from collections.abc import Hashable

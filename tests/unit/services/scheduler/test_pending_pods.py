@@ -246,3 +246,51 @@ async def test_the_binding_timeout_counts_from_the_allocation(fake):
     async with scheduling(fake):
         await refuse(fake, pod_tree("first", **DEVICE))
     assert messages(fake, "FailedScheduling")[0].endswith("device binding timeout: claim=gpu")
+
+
+async def test_a_cluster_without_nodes_clears_the_nomination(fake):
+    fake.remove(Node, "a")
+    fake.put(Pod, nominated())
+    async with scheduling(fake):
+        await watch_until(fake, lambda: fake.get(Pod, "first", "default").status.conditions)
+    assert fake.get(Pod, "first", "default").status.nominated_node_name == ""
+
+
+async def test_a_deallocation_is_reported(fake):
+    elsewhere = {"matchExpressions": [{"key": HOST, "operator": "In", "values": ["b"]}]}
+    status = {"allocation": {"nodeSelector": {"nodeSelectorTerms": [elsewhere]}}}
+    fake.put(ResourceClaim, msgspec.to_builtins(gpu(fake)) | {"status": status})
+    async with scheduling(fake):
+        await refuse(fake, pod_tree("first", **DEVICE))
+    text = "node. deallocation of ResourceClaim completed, preemption: "
+    assert text in messages(fake, "FailedScheduling")[0]
+
+
+async def test_a_long_message_is_cut_in_the_event(fake):
+    async with scheduling(fake):
+        requests = {f"example.com/part-{number}": "1" for number in range(40)}
+        await refuse(fake, pod_tree("first", requests=requests))
+    message = messages(fake, "FailedScheduling")[0]
+    assert (len(message), message[-4:]) == (1024, " ...")
+
+
+async def test_a_victims_condition_has_its_generation(fake):
+    fake.put(Pod, with_finalizer(pod_tree("old", requests=CPU, node="a")))
+    generation = fake.get(Pod, "old", "default").metadata.generation
+    async with scheduling(fake):
+        fake.put(Pod, pod_tree("new", requests=CPU, priority=5))
+        await watch_until(fake, lambda: messages(fake, "Preempted"))
+    (condition,) = fake.get(Pod, "old", "default").status.conditions
+    assert condition.observed_generation == generation > 0
+
+
+async def test_a_claim_ref_has_the_version_of_its_pvc(fake):
+    def claim_ref():
+        return fake.get(PersistentVolume, "disk").spec.claim_ref
+
+    fake.put(PersistentVolume, msgspec.to_builtins(volume("disk", "a", "standard")))
+    async with scheduling(fake):
+        fake.put(Pod, pod_tree("first", **VOLUME))
+        await watch_until(fake, claim_ref)
+    pvc = fake.get(PersistentVolumeClaim, "data", "default")
+    assert claim_ref().resource_version == pvc.metadata.resource_version

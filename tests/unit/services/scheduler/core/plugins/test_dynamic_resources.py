@@ -8,10 +8,11 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
+from pybernetes.services.scheduler.core.autoscaling.simulation import Simulation
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.columns.decide import Columns
 from pybernetes.services.scheduler.core.devices.inventory import Devices
-from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
+from pybernetes.services.scheduler.core.framework import NodeInfo, PluginError, PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins.dynamic_resources import DynamicResources
 from pybernetes.services.scheduler.core.plugins.registry import profile_of
@@ -213,3 +214,19 @@ def test_devices_that_back_an_extended_resource_are_scored_like_allocatable_ones
         dict(Columns(cluster).decide(second, profile, Nominations(cluster), Random(1)).totals)
         == expected
     )
+
+
+def test_a_failing_selector_fails_the_attempt_but_not_the_autoscalers_simulation():
+    cluster, info = Cluster(), pod(NAMED)
+    spec = {"selectors": [{"cel": {"expression": "device.attributes['x'].absent"}}]}
+    cluster.devices.set_class(
+        msgspec.convert({"metadata": {"name": "gpu"}, "spec": spec}, DeviceClass)
+    )
+    cluster.devices.set_claim(claim())
+    cluster.devices.set_slice(gpu_on("a"))
+    cluster.set_node(node("a"))
+    profile = profile_of(cluster, ProfileSettings())
+    with pytest.raises(PluginError, match="filter plugin: class gpu: selector #0"):
+        schedule(info, cluster.snapshot(), profile, Random(1))
+    simulation = Simulation(cluster, {profile.name: profile})
+    assert simulation.rejection(info, cluster.node("a")).plugin == "DynamicResources"
