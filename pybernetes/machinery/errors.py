@@ -59,7 +59,7 @@ class ApiError(Exception):
             "status": "Failure",
             "message": self.message,
             **({"reason": self.reason} if self.reason else {}),
-            **({"details": self.details} if self.details else {}),
+            **({"details": self.details} if self.details or self.http_code in (405, 422) else {}),
             "code": self.http_code,
         }
         return status

@@ -15,6 +15,7 @@ from . import apply, fieldsets
 from .apply import Differences
 from .entries import UPDATE, Manager, Managers, Owned, capped
 from .fieldsets import LEAF, Fields, Path
+from .nulls import with_nulls
 from .shapes import empty, of_type
 from .types import Type
 
@@ -60,7 +61,8 @@ class Conflicts(Exception):
 
 def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields) -> Managers:
     """Return the managers of a new object: its creator owns every field that is set."""
-    changed = apply.compare(of_type(type_), empty(type_), without_managers(new)).changed
+    new = with_nulls(type_, without_managers(new))
+    changed = apply.compare(of_type(type_), empty(type_), new).changed
     fields = fieldsets.without(fieldsets.difference(changed, _SYSTEM), ignored)
     return {manager: Owned(fields, now)} if fields else {}
 
@@ -87,10 +89,11 @@ def updated(
     manager: Manager,
     now: str,
     *,
+    ignored: Fields = LEAF,
     convert: Convert | None = None,
 ) -> Managers:
     """Return the managers after an update, which owns changed fields and drops removed ones."""
-    versions = _Versions(type_, manager.api_version, convert)
+    versions = _Versions(type_, manager.api_version, convert, ignored)
     managers = _reconciled(versions, old, managers)
     comparison = versions.compare(old, new, manager.api_version)
     assert comparison is not None
@@ -127,7 +130,8 @@ def applied(
     shape = of_type(type_)
     versions = _Versions(type_, manager.api_version, convert, ignored)
     managers = _reconciled(versions, live, managers)
-    live, config = without_managers(live), without_managers(config)
+    live = with_nulls(type_, without_managers(live), is_stored=True) if live else live
+    config = without_managers(config)
     applied_fields = fieldsets.without(apply.fields_of(shape, config), ignored)
     merged = apply.merge(shape, live, config)
     others = dict(managers)
@@ -141,7 +145,7 @@ def applied(
         raise Conflicts(conflicts)
     owned_fields = fieldsets.difference(applied_fields, _SYSTEM)
     if owned_fields:
-        time = before.time if before and before.time and equal(merged, live) else now
+        time = now if not equal(merged, live) else before.time if before else ""
         result[manager] = Owned(owned_fields, time)
     return merged, result
 
@@ -170,8 +174,9 @@ class _Versions:
         before, after = self.in_version(old, version), self.in_version(new, version)
         if before is None or after is None:
             return None
-        shape = of_type(after[0])
-        comparison = apply.compare(shape, without_managers(before[1]), without_managers(after[1]))
+        type_, old, new = after[0], without_managers(before[1]), without_managers(after[1])
+        old = with_nulls(type_, old, is_stored=True) if old else old
+        comparison = apply.compare(of_type(type_), old, with_nulls(type_, new))
         if not self._ignored:
             return comparison
         return Differences(

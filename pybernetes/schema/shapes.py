@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from pybernetes.primitives.dataclass import dataclass
 
-from . import golang
+from . import golang, scalars
 from .fieldsets import key_step, member_step, value_step
-from .types import ABSENT, Field, Scalar, Type
+from .types import ABSENT, ZERO, Field, Scalar, Type
 
 Step = Callable[[Any], str]
 """Maps a list item to its path element. Raises ValueError for an item without keys."""
@@ -174,7 +174,9 @@ def _empty_message(type_: Type) -> dict[str, Any]:
     result: dict[str, Any] = {}
     for field in type_.fields.values():
         if field.value and field.single and field.type is not None:
-            result[field.json] = None if field.type.json else empty(field.type)
-        elif field.keep and (not field.single or field.scalar is Scalar.MESSAGE):
-            result[field.json] = None
+            form = field.type.json
+            result[field.json] = scalars.ZERO.get(form) if form else empty(field.type)
+        elif field.keep:
+            is_plain = field.single and not field.presence
+            result[field.json] = ZERO[field.scalar] if is_plain else None
     return result

@@ -20,7 +20,7 @@ from .auth.authn import User
 from .auth.reviews import Reviews
 from .auth.tokens import TokenRequests
 from .backends.sealed_logs import SealedLogs
-from .core import meta, trees
+from .core import meta
 from .core.custom.kind import CustomResource
 from .core.request_notes import warn_on_error
 from .core.resources import pods
@@ -40,16 +40,14 @@ from .wire.decode import (
     RequestBody,
     complete,
     decode,
-    normalised,
     options_of,
     read,
-    tree_of,
 )
 from .writing.admission_chain import Attributes
 from .writing.apply_configurations import configuration
 from .writing.eviction import Evictions
 from .writing.ownership import apply_needs_manager, force_needs_apply
-from .writing.patches import Patch, PatchRequest, PatchType
+from .writing.patches import PatchRequest, PatchType
 from .writing.registry import Options, Registry, Written
 from .writing.removal import UnsafeDeletions
 from .writing.template_cache import TemplateCache
@@ -251,13 +249,14 @@ class Operations:
         """Replace an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "update")
         options = options.by(target.user)
-        if target.subresource == "scale":
-            new_scale = self._decode_subresource(target, body, media_type, options).tree
-            return await self._scale(target, lambda current: new_scale, options)
-        decode_body = partial(decode, body, media_type, target.served.type, options.validation)
+        type_ = scale.written_as(target.served, target.subresource).type
+        decode_body = partial(decode, body, media_type, type_, options.validation)
         decoded = decode_body()
         if needs_name:  # REST; over gRPC the reference's name is enough
             meta.check_has_name(decoded.tree, target.name)
+            meta.match_request_name(decoded.tree["metadata"], target.name)
+            metadata, resource = decoded.tree["metadata"], target.served.resource
+            meta.match_request_namespace(metadata, resource, target.namespace)
         with warn_on_error(decoded.warnings):
             written = await self._registry.update(
                 target.served,
@@ -278,15 +277,6 @@ class Operations:
             return await self._apply(target, request, options)
         if options.force:
             raise force_needs_apply()
-        if target.subresource == "scale":
-            kind = self._kind_of(target)
-            patch = Patch(request, kind)
-
-            def change(current: Json) -> Json:
-                patched = tree_of(patch.applied_to(current), kind)
-                return normalised(patched, kind, options.validation).tree
-
-            return await self._scale(target, change, options)
         if options.manager == auto_rollback.MANAGER and target.subresource == "status":
             pod = partial(Target, self.resources.find("", "v1", "pods"), target.namespace)
             body = await self.sealed_logs.added_to(request.body, lambda name: self.get(pod(name)))
@@ -302,37 +292,19 @@ class Operations:
 
     async def _apply(self, target: Target, request: PatchRequest, options: Options) -> Written:
         """Server-side apply a configuration to an object or its scale."""
-        resource_type, part = target.served, ""
-        kind = resource_type.type
-        if target.subresource == "scale":
-            kind, part = self._kind_of(target), "scale"
         if not options.manager:
             raise apply_needs_manager()
-        decoded = configuration(request.body, kind, options.validation)
-        config = decoded.tree
-        if part:
-            replicas = trees.at(config, "spec.replicas")
-            resource = resource_type.resource
-            config = {
-                "apiVersion": resource.api_version,
-                "kind": resource.kind,
-                "metadata": {"name": trees.name_of(config) or target.name},
-            }
-            if replicas is not None:
-                config = scale.with_replicas(config, replicas, resource_type)
+        type_ = scale.written_as(target.served, target.subresource).type
+        decoded = configuration(request.body, type_, options.validation)
         with warn_on_error(decoded.warnings):
             written = await self._registry.apply(
-                resource_type,
+                target.served,
                 target.namespace,
                 target.name,
-                config,
+                decoded.tree,
                 options,
-                subresource="" if part else target.subresource,
-                part=part,
+                subresource=target.subresource,
             )
-        if part:
-            view = scale.view(orjson.loads(written.raw), resource_type)
-            written = replace(written, raw=orjson.dumps(view))
         return replace(written, warnings=[*decoded.warnings, *written.warnings])
 
     async def delete(
@@ -457,13 +429,6 @@ class Operations:
             dry_run=options.dry_run,
         )
         return Written(orjson.dumps(_CREATED), is_new=True, warnings=decoded.warnings)
-
-    async def _scale(
-        self, target: Target, change: Callable[[Json], Json], options: Options
-    ) -> Written:
-        return await self._registry.update_scale(
-            target.served, target.namespace, target.name, change, options
-        )
 
     def _kind_of(self, target: Target) -> Type:
         """Return the type of a subresource's request body."""

@@ -159,11 +159,14 @@ class Cases(Generic[P]):
             attributes.subresource,
             _namespace(attributes),
         )
-        convert = self.views.converted
+        new, old = (
+            self.views.converted(each, subresource, attributes.resource, resource)
+            for each in (attributes.new, attributes.old)
+        )
         return {
             **common,
-            "object": convert(attributes.new, subresource, attributes.resource, resource),
-            "oldObject": convert(attributes.old, subresource, attributes.resource, resource),
+            "object": self.views.shown(new, subresource, resource),
+            "oldObject": self.views.shown(old, subresource, resource, is_old=True),
             "params": case.param,
             "request": {
                 **place_in_review(resource, self.views.kind_of(resource, subresource), subresource),

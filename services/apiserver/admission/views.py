@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.schema.nulls import with_nulls
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
@@ -53,6 +54,15 @@ class Views:
         kind_type = self._resources.scheme.kind(kind.group, kind.version, kind.kind)
         assert kind_type is not None
         return kind_type
+
+    def shown(
+        self, obj: Json | None, subresource: str, resource: Resource, *, is_old: bool = False
+    ) -> Json | None:
+        """Return an object with the nulls that webhooks and policies see in Kubernetes."""
+        if obj is None:
+            return None
+        shown: Json = with_nulls(self.type_of(resource, subresource), obj, is_stored=is_old)
+        return shown
 
     def converted(
         self, obj: Json | None, subresource: str, source: Resource, target: Resource

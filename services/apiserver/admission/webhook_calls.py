@@ -173,6 +173,8 @@ class WebhookCalls:
         namespace = attributes.namespace
         if (attributes.resource.group, attributes.resource.plural) == OF_NAMESPACES:
             namespace = attributes.name
+        new = await self.convert_object(attributes.new, attributes, attributes.resource, target)
+        old = await self.convert_object(attributes.old, attributes, attributes.resource, target)
         identity = {"name": attributes.name, "namespace": namespace}
         return {
             **reviews.resource_fields(target, kind_of(target, subresource), subresource),
@@ -185,12 +187,8 @@ class WebhookCalls:
             **{key: value for key, value in identity.items() if value},
             "operation": attributes.verb.upper(),
             "userInfo": reviews.user_info(attributes.user),
-            "object": await self.convert_object(
-                attributes.new, attributes, attributes.resource, target
-            ),
-            "oldObject": await self.convert_object(
-                attributes.old, attributes, attributes.resource, target
-            ),
+            "object": self.views.shown(new, subresource, target),
+            "oldObject": self.views.shown(old, subresource, target, is_old=True),
             "dryRun": attributes.dry_run,
             "options": _options(attributes),
         }

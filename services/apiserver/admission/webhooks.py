@@ -145,6 +145,7 @@ class MutatingWebhooks(_Webhooks):
             )
         calls = self._calls
         before = await calls.convert_object(new, attributes, attributes.resource, target)
+        before = calls.views.shown(before, attributes.subresource, target)
         try:
             patched = apply_json_patch(before, verdict.patch)
             tree: Json = orjson.loads(orjson.dumps(patched))

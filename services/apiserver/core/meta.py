@@ -14,7 +14,7 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json, Resource
 
 from . import trees
-from .resource import Strategy
+from .resource import Strategy, keep
 from .rules import checks
 from .rules.checks import Causes
 
@@ -25,6 +25,11 @@ VERSION_OF_NEW = "resourceVersion should not be set on objects to be created"
 ANNOTATIONS_BYTES_MAX = 256 * 1024
 """Limit on the total size of an object's annotation keys and values, as in Kubernetes."""
 
+_DUPLICATE_OWNERS = (
+    ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in "
+    "1.20+, and may reject such requests as early as 1.24; please fix your requests; duplicate "
+    "UID(s) observed: "
+)
 _DROPPED = ("managedFields", "selfLink", "resourceVersion")
 _SERVER_ONLY = ("deletionTimestamp", "deletionGracePeriodSeconds")
 
@@ -51,13 +56,34 @@ def prepare_metadata_for_create(
     metadata = trees.ensure(obj, "metadata")
     check_version_of_new(trees.text(metadata, "resourceVersion"))
     match_request_namespace(metadata, resource, namespace)
-    for key in (*_DROPPED, *_SERVER_ONLY, "generation"):
+    for key in (*_DROPPED, *_SERVER_ONLY):
         metadata.pop(key, None)
     if metadata.get("generateName") and not metadata.get("name"):
         suffix = ids.suffix(names.GENERATED_SUFFIX_LENGTH)
         metadata["name"] = names.generated(metadata["generateName"], suffix)
     metadata["uid"] = ids.uid()
     metadata["creationTimestamp"] = timestamps.format(now)
+
+
+def clear_deletion(obj: Json) -> None:
+    """Remove, in place, the marks of a deletion from an object that is being created."""
+    for key in _SERVER_ONLY:
+        trees.members(obj, "metadata").pop(key, None)
+
+
+def drop_duplicate_owners(obj: Json) -> list[str]:
+    """Remove repeated owner references in place; return a warning if there were any."""
+    references = trees.items(obj, "metadata.ownerReferences")
+    if len(references) < 2:
+        return []
+    unique: dict[tuple[Any, ...], Json] = {}
+    repeated = [
+        each.get("uid", "")
+        for each in references
+        if unique.setdefault(tuple(sorted(each.items())), each) is not each
+    ]
+    obj["metadata"]["ownerReferences"] = list(unique.values())
+    return [_DUPLICATE_OWNERS + ", ".join(repeated)] if repeated else []
 
 
 def prepare_metadata_for_update(
@@ -79,11 +105,12 @@ def prepare_metadata_for_update(
     )
     metadata.pop("managedFields", None)
     metadata.pop("selfLink", None)
-    for key in ("uid", "creationTimestamp", *_SERVER_ONLY):
-        if key in old_metadata:
-            metadata[key] = old_metadata[key]
-        else:
-            metadata.pop(key, None)
+    for key in ("uid", "creationTimestamp", "generation"):
+        keep(metadata, old_metadata, key)
+    if "deletionTimestamp" in old_metadata:
+        keep(metadata, old_metadata, "deletionTimestamp")
+    if "deletionGracePeriodSeconds" not in metadata:
+        keep(metadata, old_metadata, "deletionGracePeriodSeconds")
     metadata["resourceVersion"] = old_metadata.get("resourceVersion", "")
 
 
@@ -155,6 +182,8 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
             )
     elif metadata.get("namespace"):
         yield checks.forbidden("metadata.namespace", "not allowed on this type")
+    if (generation := metadata.get("generation", 0)) < 0:
+        yield from checks.at_least("metadata.generation", generation, 0)
     yield from checks.labels("metadata.labels", metadata.get("labels") or {})
     yield from _validate_annotations(metadata.get("annotations") or {})
     yield from _validate_owners(metadata.get("ownerReferences") or [])
@@ -166,7 +195,7 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
 def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes:
     """Forbid changing immutable metadata, and adding finalizers to a terminating object."""
     after, before = trees.members(new, "metadata"), trees.members(old, "metadata")
-    for key in ("name", "namespace", "uid", "creationTimestamp"):
+    for key in ("name", "namespace", "uid", "creationTimestamp", *_SERVER_ONLY):
         yield from checks.immutable(f"metadata.{key}", after.get(key), before.get(key))
     if before.get("deletionTimestamp"):
         added = sorted(set(after.get("finalizers") or ()) - set(before.get("finalizers") or ()))
@@ -221,28 +250,28 @@ def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
 
 
 def _validate_owners(references: list[Json]) -> Causes:
-    controller = ""
-    for index, reference in enumerate(references):
-        field = f"metadata.ownerReferences[{index}]"
-        _, _, version = (reference.get("apiVersion") or "").rpartition("/")
-        if not version:
-            yield checks.invalid(f"{field}.apiVersion", "", "version must not be empty")
+    field, controller = "metadata.ownerReferences", ""
+    for reference in references:
+        api_version = reference.get("apiVersion") or ""
+        if not api_version.rpartition("/")[2] or api_version.count("/") > 1:
+            yield checks.invalid(f"{field}.apiVersion", api_version, "version must not be empty")
         for key in ("kind", "name", "uid"):
             if not reference.get(key):
                 yield checks.invalid(f"{field}.{key}", "", "must not be empty")
-        if reference.get("apiVersion") == "v1" and reference.get("kind") == "Event":
+        if api_version == "v1" and reference.get("kind") == "Event":
             yield checks.invalid(
                 field, reference, "/v1, Kind=Event is disallowed from being an owner"
             )
         if reference.get("controller"):
+            name = f"{reference.get('kind')}/{reference.get('name')}"
             if controller:
                 yield checks.invalid(
-                    "metadata.ownerReferences",
+                    field,
                     references,
                     "Only one reference can have Controller set to true. Found "
-                    f'"true" in references for {controller} and {reference.get("name")}',
+                    f'"true" in references for {controller} and {name}',
                 )
-            controller = reference.get("name") or ""
+            controller = controller or name
 
 
 def _validate_finalizers(finalizers: list[str], *, needs_path: bool) -> Causes:

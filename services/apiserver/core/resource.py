@@ -3,7 +3,8 @@
 Every write, except a create from a cached template, goes through these steps in order:
 
 1. decode and normalise (`pybernetes.schema`), which fills in static defaults;
-2. `Strategy.default`: defaults that depend on other fields;
+2. `Strategy.default`: defaults that depend on other fields; then managedFields, and mutating
+   admission, so that what later steps add has no manager;
 3. `meta.prepare_metadata_for_create` or `…_for_update`; for updates `equality.alike`, after which
    old and new compare equal exactly if they do in Kubernetes;
 4. `Strategy.prepare_for_create` or `prepare_for_update`: clear fields that clients may not set;
@@ -77,7 +78,9 @@ class Context:
     """The families of the cluster's Service ranges; the first is the default."""
 
 
-OBJECT_METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences", "generation")
+OBJECT_METADATA: Final = (
+    *("labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"),
+)
 """Metadata that newer kinds do not allow to change through the status subresource."""
 
 
@@ -88,7 +91,9 @@ class Strategy:
     """Status is a subresource: object updates preserve it, and status updates preserve the rest."""
     has_generation: ClassVar[bool] = False
     """`metadata.generation` counts changes of the desired state."""
-    status_preserves: ClassVar[tuple[str, ...]] = ("ownerReferences", "generation")
+    has_grace_period: ClassVar[bool] = False
+    """A deletion first stores the deletionTimestamp, even if the grace period is 0."""
+    status_preserves: ClassVar[tuple[str, ...]] = ()
     """Metadata fields that a status update preserves."""
     needs_resource_version: ClassVar[bool] = False
     """Updates must specify a resourceVersion."""
@@ -136,6 +141,14 @@ class Strategy:
             if self.has_status:
                 keep(new, old, "status")
             self.count_generation(new, old)
+
+    def unowned(self, subresource: str) -> Sequence[str]:
+        """Return the paths that an endpoint resets, so that its writers do not manage them."""
+        if subresource != "status":
+            return ("status",) if self.has_status and not subresource else ()
+        if self.status_preserves is OBJECT_METADATA:
+            return ("spec", "metadata")
+        return ("spec", *(f"metadata.{name}" for name in self.status_preserves))
 
     def keep_all_but_status(self, new: Json, old: Json) -> None:
         """Copy everything from `old` except the status and most of the metadata."""

@@ -33,7 +33,6 @@ from ..core.custom.kind import CustomResource
 from ..core.served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED, deprecation_warning
 from ..core.table import check_include
 from ..core.watching import list_rules
-from ..core.writing.scale import Scales
 from ..filters.authorization import Filters
 from ..filters.flow_control import FlowControl
 from ..operations import Operations, Target
@@ -60,7 +59,6 @@ _CONVERSION_ERRORS = {
 }
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 _INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
-_SCALES = Scales()
 REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS})
 """Groups served built-in only while no available APIService is registered for them."""
 
@@ -372,8 +370,7 @@ class Handler:
             negotiated = replace(negotiated, is_pretty=True)
         include = request.query.text("includeObject")
         check_include(include)
-        columns = _SCALES if target.subresource == "scale" else None
-        return Renderer(target.served, negotiated, include, self._clock.now, columns)
+        return Renderer(target.served, negotiated, include, self._clock.now, target.subresource)
 
 
 @memoized
@@ -407,7 +404,9 @@ def _is_pretty(request: Request) -> bool:
 
 
 def _write_response(renderer: Renderer, written: Written) -> Response:
-    response = renderer.one(written.raw, 201 if written.is_new else 200)
+    response = renderer.one(
+        written.raw, 201 if written.is_new else 202 if written.is_accepted else 200
+    )
     response.headers = (_NO_CACHE, *warning_headers(written.warnings))
     return response
 

@@ -11,21 +11,21 @@ from pybernetes.formats import yaml_values
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.cached import cached_property
-from pybernetes.schema import scheme, wire
+from pybernetes.schema import nulls, scheme, wire
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies, table, trees
 from ..core.custom.kind import CustomResource
-from ..core.resource import Strategy
 from ..core.watching.entry import Encoding, Entry
 from ..core.watching.watch_cache import Delivery
 from ..core.writing import versions
+from ..core.writing.scale import Scales
 from ..reading import watching
 from ..reading.reader import Listed
 from ..reading.watching import Bookmark, WatchItem
 from ..wire import decode, protobuf
 from ..wire.body import ListBody
-from ..wire.encoding import json_items_of, protobuf_of
+from ..wire.encoding import json_items_of, protobuf_of, rest_json
 from ..wire.messages import JSON_TYPE, Response
 from ..wire.negotiate import PARTIAL, PROTOBUF_TYPE, TABLE, Form
 
@@ -36,6 +36,7 @@ YAML_BATCH_SIZE = 8
 """List items rendered before yielding to the event loop."""
 
 _META = "meta.k8s.io"
+_SCALES = Scales()
 _MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 """Splits a JSON object into its members without parsing them."""
 
@@ -49,11 +50,11 @@ class Renderer:
         form: Form,
         include: str,
         now: Callable[[], datetime],
-        strategy: Strategy | None = None,
+        subresource: str = "",
     ) -> None:
-        """`strategy` overrides the resource's Table columns."""
         self._served = served
-        self._strategy = strategy
+        self._strategy = _SCALES if subresource == "scale" else strategies.of(served)
+        self._subresource = subresource
         self._form = form
         self._include = include or "Metadata"
         self._now = now
@@ -71,10 +72,10 @@ class Renderer:
     def one(self, raw: bytes, status: int = 200) -> Response:
         """Render one object or a Status."""
         match self._form.convert:
-            case "":
-                return response(raw, self._form, status)
             case _ if _is_status(raw):
                 return response(raw, self._form, status)
+            case "":
+                return response(self._with_nulls(raw), self._form, status)
             case "Table":
                 obj: Json = orjson.loads(raw)
                 metadata = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
@@ -83,6 +84,16 @@ class Renderer:
                 return self._tree(
                     self._partial(trees.members(orjson.loads(raw), "metadata")), status
                 )
+
+    def _with_nulls(self, raw: bytes) -> bytes:
+        if self._form.media_type == PROTOBUF_TYPE:
+            return raw
+        part = self._served.subresources.get(self._subresource)
+        if part is None or part.kind == self._served.resource.kind:
+            return rest_json(raw, self._served)
+        type_ = scheme.load().kind(part.group, part.version, part.kind)
+        assert type_ is not None
+        return nulls.in_json(type_, raw)
 
     async def many(self, list_result: Listed) -> Response:
         """Render a list, yielding to the event loop during a long one."""
@@ -95,7 +106,7 @@ class Renderer:
             return Response(200, await protobuf_list(list_result, self._served), PROTOBUF_TYPE)
         if form.media_type == decode.YAML_TYPE:
             return Response(200, await yaml_list(list_result, self._served), decode.YAML_TYPE)
-        body = json_list(list_result, self._served)
+        body = await json_list(list_result, self._served)
         if form.is_pretty:
             return response(body.whole(), form, 200)
         return Response(200, body, JSON_TYPE)
@@ -107,7 +118,7 @@ class Renderer:
         result = self._table([], list_result.metadata)
         async for chunk in self._pieces(list_result):
             result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
-        if (column := (self._strategy or strategies.of(self._served)).sort_column) is not None:
+        if (column := self._strategy.sort_column) is not None:
             result["rows"].sort(key=lambda row: row["cells"][column])
         return result
 
@@ -139,8 +150,6 @@ class Renderer:
         """Return one event of a watch: a line, or a frame of protobuf."""
         if self._streams_stored_json and isinstance(item, Delivery):
             return item.frame
-        if not self._form.convert and self._form.media_type != PROTOBUF_TYPE:
-            return watching.frame_of(item, self._served)
         if self._form.convert != TABLE and isinstance(item, Delivery):
             return item.form(self._form_name, self._frame)
         obj = self._event_object(item)
@@ -152,12 +161,15 @@ class Renderer:
     @cached_property
     def _streams_stored_json(self) -> bool:
         is_json = not self._form.convert and self._form.media_type != PROTOBUF_TYPE
-        return is_json and versions.is_as_stored(self._served)
+        served = self._served
+        return is_json and versions.is_as_stored(served) and not nulls.has_nulls(served.type)
 
     @cached_property
     def _form_name(self) -> str:
         """The name under which watchers of this version and form share an encoded event."""
-        return f"{self._served.resource.api_version} {self._form}"
+        served = self._served
+        version = served.form if isinstance(served, CustomResource) else served.resource.api_version
+        return f"{version} {self._form}"
 
     def error(self, error: ApiError) -> Response:
         """Return a watch response that consists of one ERROR event."""
@@ -175,6 +187,9 @@ class Renderer:
     def _frame(self, delivery: Delivery) -> bytes:
         if self._form.convert:
             return self._event(delivery.type, self._event_object(delivery))
+        if self._form.media_type != PROTOBUF_TYPE:
+            raw = self._with_nulls(versions.json_of(delivery.entry, self._served))
+            return b'{"type":"%b","object":%b}\n' % (delivery.type.encode(), raw)
         body = protobuf_of(self._served).body(delivery.entry)
         return wire.watch_frame(delivery.type, body)
 
@@ -193,16 +208,17 @@ class Renderer:
         }
 
     def _table(self, objects: Iterable[Json], metadata: Json) -> Json:
-        strategy = self._strategy or strategies.of(self._served)
         with_columns, self._has_columns = not self._has_columns, True
         rendered = table.of(
             objects,
-            strategy,
+            self._strategy,
             self._now(),
             include=self._include,
             list_metadata=metadata,
             with_columns=with_columns,
         )
+        for row in rendered["rows"] if self._include == "Object" else ():
+            row["object"] = orjson.Fragment(self._with_nulls(orjson.dumps(row["object"])))
         rendered["apiVersion"] = f"{_META}/{self._form.version}"
         return rendered
 
@@ -231,14 +247,28 @@ def _unparsed(part: msgspec.Raw) -> orjson.Fragment:
     return orjson.Fragment(bytes(part))
 
 
-def json_list(list_result: Listed, served: ResourceType) -> ListBody:
+async def json_list(list_result: Listed, served: ResourceType) -> ListBody:
     """Return a list as JSON."""
+    encoding, metadata = json_items_of(served), list_result.metadata
+    if isinstance(served, CustomResource):
+        metadata = {"continue": "", **metadata}
     head = b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (
         served.list_kind.encode(),
         served.resource.api_version.encode(),
-        orjson.dumps(list_result.metadata),
+        orjson.dumps(metadata),
     )
-    return ListBody(head, list_result.segments, json_items_of(served), b"]}")
+    await _size(list_result, encoding)
+    return ListBody(head, list_result.segments, encoding, b"]}")
+
+
+async def _size(list_result: Listed, encoding: Encoding) -> int:
+    """Encode the objects, yielding to the event loop in a long list; return their size."""
+    size = 0
+    for segment in list_result.segments:
+        if size and not segment.is_measured(encoding):
+            await asyncio.sleep(0)
+        size += segment.size(encoding)
+    return size
 
 
 async def protobuf_list(list_result: Listed, served: ResourceType) -> ListBody:
@@ -246,11 +276,7 @@ async def protobuf_list(list_result: Listed, served: ResourceType) -> ListBody:
     encoding: Encoding = protobuf_of(served)
     metadata = wire.encode(scheme.load().types["meta.v1.ListMeta"], list_result.metadata)
     head = wire.list_head(metadata)
-    size = len(head)
-    for segment in list_result.segments:
-        if size > len(head) and not segment.is_measured(encoding):
-            await asyncio.sleep(0)  # yield to the event loop in a long list
-        size += segment.size(encoding)
+    size = len(head) + await _size(list_result, encoding)
     start = wire.envelope_head(served.resource.api_version, served.list_kind, size)
     return ListBody(start + head, list_result.segments, encoding, wire.ENVELOPE_TAIL)
 

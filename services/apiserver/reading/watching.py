@@ -189,15 +189,3 @@ def raw_of(item: WatchItem, served: ResourceType) -> bytes:
 def type_of(item: WatchItem) -> str:
     """Return ADDED, MODIFIED, DELETED or BOOKMARK."""
     return "BOOKMARK" if isinstance(item, Bookmark) else item.type
-
-
-def frame_of(item: WatchItem, served: ResourceType) -> bytes:
-    """Return an event's line in a JSON watch stream; all watchers share the encoded line."""
-    if not isinstance(item, Delivery):
-        return _frame(item, raw_of(item, served))
-    raw = versions.json_of(item.entry, served)
-    return item.frame if raw is item.entry.raw else _frame(item, raw)
-
-
-def _frame(item: WatchItem, raw: bytes) -> bytes:
-    return b'{"type":"%b","object":%b}\n' % (type_of(item).encode(), raw)

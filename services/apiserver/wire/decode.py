@@ -33,6 +33,7 @@ READABLE = (JSON_TYPE, YAML_TYPE, protobuf.MEDIA_TYPE)
 QUOTED_BYTES_MAX = 30
 """Bytes of an unparsable body that are quoted in the error."""
 
+_OLD_EVICTION = ("policy/v1beta1", "Eviction")
 _NO_VERSION = "couldn't get version/kind; json parse error: "
 _META_STRUCT = (
     'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; '
@@ -178,6 +179,11 @@ def _of_kind(value: Json, type_: Type) -> Json:
     version = value.get("apiVersion") or expected
     kind = value.get("kind") or short
     value["apiVersion"], value["kind"] = version, kind
+    if (
+        version,
+        kind,
+    ) == _OLD_EVICTION and kind == short:  # still accepted, as clients have long sent it
+        value["apiVersion"] = version = expected
     if version == expected and kind == short:
         return value
     group, _, bare = version.rpartition("/")

@@ -6,7 +6,7 @@ from typing import Final
 import orjson
 
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.schema import wire
+from pybernetes.schema import nulls, wire
 from pybernetes.schema.scheme import ResourceType
 
 from ..core.custom.kind import CustomResource
@@ -45,6 +45,21 @@ def json_of(served: ResourceType) -> Encoding:
     return STORED_JSON if versions.is_as_stored(served) else ServedJson(served)
 
 
+def rest_json_of(entry: Entry, served: ResourceType) -> bytes:
+    """Return an object's JSON as REST serves it, with its nulls; cached."""
+    if not nulls.has_nulls(served.type):
+        return versions.json_of(entry, served)
+    return entry.form(
+        served.resource.api_version + " with nulls",
+        lambda raw: rest_json(versions.written(raw, served), served),
+    )
+
+
+def rest_json(raw: bytes, served: ResourceType) -> bytes:
+    """Add the nulls to an object's JSON."""
+    return nulls.in_json(served.type, raw, is_stored="watch" in served.verbs)
+
+
 class JsonItems:
     """JSON of a built-in resource in REST lists, whose items have no kind and apiVersion."""
 
@@ -52,12 +67,12 @@ class JsonItems:
 
     def __init__(self, served: ResourceType) -> None:
         resource = served.resource
-        self._object_json = json_of(served).of
+        self._served = served
         self._head = f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
 
     def of(self, entry: Entry) -> bytes:
         """Strip the two fields that `value_of` puts first. The result is not cached."""
-        raw = self._object_json(entry)
+        raw = rest_json_of(entry, self._served)
         return raw.replace(self._head, b"{", 1) if raw.startswith(self._head) else raw
 
 

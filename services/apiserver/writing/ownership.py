@@ -6,10 +6,8 @@ staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
-
-import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import errors, timestamps
@@ -18,7 +16,7 @@ from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import entries, fieldsets, managed
 from pybernetes.schema.entries import APPLY, UPDATE, Manager
-from pybernetes.schema.fieldsets import LEAF, Fields
+from pybernetes.schema.fieldsets import Fields
 from pybernetes.schema.managed import Conflicts
 from pybernetes.schema.scheme import ResourceType
 
@@ -31,7 +29,6 @@ NAME_CHARS_MAX = 128
 
 UNKNOWN = "unknown"
 
-_SCALE: Final = "autoscaling/v1"
 _PATCH_OPTIONS: Final = Resource("meta.k8s.io", "v1", "PatchOptions", "patchoptions", False)
 
 
@@ -58,19 +55,13 @@ class Ownership:
         )
 
     def updated(
-        self,
-        served: ResourceType,
-        old: Json,
-        new: Json,
-        supplied: Any,
-        manager: str,
-        subresource: str,
+        self, served: ResourceType, old: Json, new: Json, manager: str, subresource: str
     ) -> list[Json]:
-        """Return the managedFields after an update; `supplied` are those that the client sent.
+        """Return the managedFields after an update, which may replace them.
 
         Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
-        stored = _entries(old)
+        stored, supplied = _entries(old), _entries(new)
         managers = entries.read(stored, is_stored=True)
         # a patch includes the stored ones
         if not subresource and supplied is not None and supplied != stored:
@@ -88,6 +79,7 @@ class Ownership:
                 managers,
                 key,
                 self._now(),
+                ignored=_ignored(served, subresource),
                 convert=partial(versions.to_version, served),
             )
         return entries.write(managers)
@@ -135,7 +127,7 @@ class Ownership:
                 if manager == client_side.MANAGER:
                     remaining = client_side.remaining_conflicts(served.type, live, remaining)
                 if remaining:
-                    raise _conflict(remaining, subresource) from None
+                    raise _conflict(remaining) from None
                 tree, after = merged(force=True)
         except ValueError as error:
             raise Unexplained(f"failed to merge config: {error}") from None
@@ -190,8 +182,7 @@ def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None =
 
 
 def _without_times(managed_fields: list[Json]) -> list[Json]:
-    stripped = [trees.without(entry, "time") for entry in managed_fields]
-    return sorted(stripped, key=lambda entry: orjson.dumps(entry, option=orjson.OPT_SORT_KEYS))
+    return [trees.without(entry, "time") for entry in managed_fields]
 
 
 def _entries(obj: Json) -> Any:
@@ -200,22 +191,20 @@ def _entries(obj: Json) -> Any:
 
 def _ignored(served: ResourceType, subresource: str) -> Fields:
     """Return the fields that a write to this resource or subresource cannot change."""
-    strategy = strategies.of(served)
-    if subresource != "status":
-        return {"f:status": LEAF} if strategy.has_status else {}
-    names = ("spec", *served.type.fields)  # the type of a custom resource has only the envelope
-    metadata = {f"f:{name}": LEAF for name in strategy.status_preserves}
-    return {f"f:{name}": LEAF for name in names if name not in _ENVELOPE} | {"f:metadata": metadata}
+    return _field_set(tuple(strategies.of(served).unowned(subresource)))
 
 
-_ENVELOPE = ("apiVersion", "kind", "metadata", "status")
+@cache
+def _field_set(paths: tuple[str, ...]) -> Fields:
+    result: Fields = {}
+    for path in paths:
+        below = result
+        for name in path.split("."):
+            below = below.setdefault(fieldsets.member_step(name), {})
+    return result
 
 
-def _conflict(conflicts: list[managed.Conflict], subresource: str) -> Conflict:
-    if subresource == "scale":  # report the managers with Scale's apiVersion
-        conflicts = [
-            replace(each, manager=replace(each.manager, api_version=_SCALE)) for each in conflicts
-        ]
+def _conflict(conflicts: list[managed.Conflict]) -> Conflict:
     causes = [
         {
             "reason": "FieldManagerConflict",

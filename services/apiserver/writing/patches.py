@@ -16,6 +16,7 @@ from pybernetes.schema import golang
 from pybernetes.schema.managed import without_managers
 from pybernetes.schema.merge import MalformedPatchError, strategic_merge
 from pybernetes.schema.merge_lists import ListsOfListsError
+from pybernetes.schema.nulls import with_nulls
 from pybernetes.schema.types import Type
 
 from ..core import trees
@@ -76,22 +77,26 @@ class Patch:
     ) -> Decoded:
         """Return the patched object, ready for its strategy. Raises BadRequest or Invalid."""
         is_strategic = self._type is PatchType.STRATEGIC
+        shared, entries = self._merged(old), trees.at(old, _ENTRIES)
 
         def make_error(why: str) -> Invalid:
             if is_strategic:
                 return refused(golang.text(self._changes), converted(why))
-            return refused(orjson.dumps(self.applied_to(old)).decode(), why)
+            return refused(orjson.dumps(shared).decode(), why)
 
-        shared, entries = self._merged(old), trees.at(old, _ENTRIES)
         if is_strategic:
             shared = strategy.after_strategic_merge(
                 self._schema, shared, old, self._changes, manager
             )
+            # Its result is not decoded by kind, so clients send any.
+            shared = trees.without(shared, "apiVersion", "kind")
         # managedFields are half of an object, and are never modified in place
         keeps_entries = entries and trees.at(shared, _ENTRIES) is entries
-        patched = tree_of(
-            _copy(without_managers(shared) if keeps_entries else shared), self._schema
-        )
+        patched = _copy(without_managers(shared) if keeps_entries else shared)
+        try:
+            patched = tree_of(patched, self._schema)
+        except BadRequest as error:
+            raise make_error(error.message) from None
         strict_errors = () if validation is FieldValidation.IGNORE else self._strict_errors
         unchanged = unchanged_members(shared, old)
         decoded = normalised(
@@ -101,14 +106,11 @@ class Patch:
             decoded.tree["metadata"]["managedFields"] = entries
         return decoded
 
-    def applied_to(self, tree: Json) -> Json:
-        """Return a patched deep copy of the tree. Raises BadRequest or Invalid."""
-        return _copy(self._merged(tree))
-
     def _merged(self, tree: Json) -> Any:
         """Return the patched tree, which shares its unchanged parts with `tree`."""
         match self._type:
             case PatchType.JSON:
+                tree = with_nulls(self._schema, tree, is_stored=True)
                 return machinery_patch.apply_json_patch(tree, self._changes)
             case PatchType.MERGE:
                 return machinery_patch.merge(tree, self._changes)

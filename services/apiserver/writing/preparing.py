@@ -17,7 +17,7 @@ from pybernetes.machinery.releases import DEFAULT
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
-from pybernetes.schema.entries import APPLY, UPDATE, Manager
+from pybernetes.schema.entries import UPDATE, Manager
 from pybernetes.schema.equality import aligned
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.scheme import ResourceType
@@ -138,6 +138,16 @@ class Preparer:
         check_create(new, resource, strategy, structural, is_validated=is_validated, revise=revise)
         self._validated.add(spec_key)
 
+    def managers(
+        self, served: ResourceType, old: Json | None, new: Json, manager: str, subresource: str
+    ) -> list[Json]:
+        """Default an updated object in place, and return its managedFields."""
+        if subresource != "scale":
+            strategies.of(served).default(new)
+        if old is None:
+            return self.ownership.created(served, new, manager)
+        return self.ownership.updated(served, old, new, manager, subresource)
+
     def replaced(
         self,
         served: ResourceType,
@@ -147,19 +157,24 @@ class Preparer:
         new: Json,
         options: Options,
         subresource: str = "",
-        *,
-        part: str = "",
         entries: list[Json] | None = None,
+        operation: str = UPDATE,
     ) -> Decision:
-        """Decide on an update of `old` to `new`, which is modified in place."""
+        """Decide on an update of `old` to `new`, which is modified in place.
+
+        `entries` are its managedFields if known, and `operation` is the one that they record.
+        """
+        if entries is None:
+            entries = self.managers(served, old, new, options.manager, subresource)
         resource = served.resource
         strategy: Strategy = strategies.of(served)
         if old is None:
             return self._create_on_update(
-                served, strategy, namespace, name, new, options, subresource
+                served, strategy, namespace, name, new, options, subresource, entries
             )
+        writer = Manager(options.manager, operation, resource.api_version, subresource)
+        subresource = "" if subresource == "scale" else subresource
         meta.check_version_is_named(new, resource, strategy, name)
-        sent_entries = trees.at(new, "metadata.managedFields")
         strategy.default(new)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
         context = Context(
@@ -185,13 +200,7 @@ class Preparer:
         )
         if is_valid and subresource != "status":
             self._validated.add(spec_key)
-        operation = UPDATE if entries is None else APPLY
-        if entries is None:
-            entries = self.ownership.updated(
-                served, old, new, sent_entries, options.manager, part or subresource
-            )
         set_managed_fields(new, entries, comparable_old)
-        writer = Manager(options.manager, operation, resource.api_version, part or subresource)
         strategy.after_update(served.type, new, old, writer)
         if deletion.is_removable(new, strategy):
             return Remove(new)
@@ -231,14 +240,14 @@ class Preparer:
         new: Json,
         options: Options,
         subresource: str,
+        entries: list[Json],
     ) -> Decision:
         metadata = trees.ensure(new, "metadata")
         if subresource or not strategy.creates_on_update or metadata.get("uid"):
             raise errors.not_found(served.resource, name)
-        if meta.named_version(metadata):
-            raise errors.conflict(served.resource, name, meta.STALE)
+        metadata.pop("resourceVersion", None)
         meta.match_request_name(metadata, name)
-        self.new(new, served, namespace, options)
+        self.new(new, served, namespace, options, entries)
         return Store(new)
 
 

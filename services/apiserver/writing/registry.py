@@ -4,7 +4,8 @@ The steps of a write follow the order in `core/resource.py`. They run in the cli
 the result is stored in the resource's storage version.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import field, replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -26,16 +27,18 @@ from ..core.request_notes import warn_on_error
 from ..core.resource import Requester
 from ..core.warnings import object_warnings
 from ..core.writing import deletion, scale, versions
-from ..wire.decode import FieldValidation, normalised
+from ..storage.etcd import partly_done
+from ..wire.decode import Decoded, FieldValidation, normalised
 from .admission_chain import Attributes, Chain, Stages
 from .apply_configurations import check_creatable, inconvertible
 from .decision_runner import run_decision
 from .patches import Patch, PatchRequest, unchanged_members
 from .preparing import Options as Options
 from .preparing import Preparer
-from .removal import deleting
-from .reviewing import Review, Want
-from .transact import Decision, Leave, Outcome, Remove, Store, Transactor
+from .removal import deleting, removing
+from .reviewing import Review
+from .transact import Decision, Leave, Outcome, Store, Transactor
+from .updating import Change, Update
 
 if TYPE_CHECKING:
     from ..core.emulation.writes import Emulation
@@ -55,6 +58,8 @@ class Written:
     """JSON of the object, or of a Status."""
     is_new: bool = False
     warnings: list[str] = field(default_factory=list)
+    is_accepted: bool = False
+    """The client is told that a deletion is not complete."""
 
 
 class Registry:
@@ -107,12 +112,14 @@ class Registry:
         version = trees.ensure(new, "metadata").pop("resourceVersion", None)
         if options.dry_run:  # kube-apiserver checks it in its storage layer, which a dry run skips
             version = None
+        meta.clear_deletion(new)
+        dropped = meta.drop_duplicate_owners(new)
         stages = self._admission.of("create", resource)
         attrs = creation(new, resource, namespace, options)
         if stages.mutating:
             entries = self._preparer.begin(new, served, namespace, options, entries)
             await stages.admit(attrs)
-        dropped = object_warnings.of_dropped(resource, new)
+        dropped += object_warnings.of_dropped(resource, new)
         for attempt in range(GENERATED_TRIES if generates else 1):
             if attempt:
                 trees.ensure(new, "metadata").pop("name")
@@ -182,13 +189,8 @@ class Registry:
     ) -> Written:
         """Replace an object or a subresource. With `reread`, for retries, `tree` is not copied."""
         unused, again = ([tree], reread) if reread else ([], partial(_copy, tree))
-        change = _Change(
-            lambda _: unused.pop() if unused else again(),
-            lambda old, new: self._preparer.replaced(
-                served, namespace, name, old, new, options, subresource
-            ),
-        )
-        return await self._write(served, namespace, name, change, options, subresource=subresource)
+        change = Change(lambda _: Decoded(unused.pop() if unused else again()))
+        return await self._write(served, namespace, name, change, options, subresource)
 
     async def patch(
         self,
@@ -201,24 +203,14 @@ class Registry:
         subresource: str = "",
     ) -> Written:
         """Patch an object, retrying on concurrent writes."""
-        warnings: list[str] = []
-        patch, strategy = Patch(request, served.type), strategies.of(served)
+        patch = Patch(request, scale.written_as(served, subresource).type)
+        strategy = strategies.of(served)
 
-        def want(old: Json | None) -> Json:
-            if old is None:
-                raise errors.not_found(served.resource, name)
-            decoded = patch.decoded(old, options.validation, strategy, options.manager)
-            meta.check_same_uid(decoded.tree, old, served.resource)
-            warnings[:] = decoded.warnings
-            return decoded.tree
+        def patched(old: Json) -> Decoded:
+            return patch.decoded(old, options.validation, strategy, options.manager)
 
-        def decide(old: Json | None, new: Json) -> Decision:
-            return self._preparer.replaced(served, namespace, name, old, new, options, subresource)
-
-        change = _Change(want, decide, is_patch=True)
-        return await self._write(
-            served, namespace, name, change, options, warnings, subresource=subresource
-        )
+        change = Change(patched, is_patch=True)
+        return await self._write(served, namespace, name, change, options, subresource)
 
     async def apply(
         self,
@@ -229,81 +221,35 @@ class Registry:
         options: Options,
         *,
         subresource: str = "",
-        part: str = "",
     ) -> Written:
-        """Server-side apply a configuration, creating the object if it does not exist.
-
-        `part` is the subresource recorded in managedFields, if it differs from `subresource`.
-        """
+        """Server-side apply a configuration, creating the object if it does not exist."""
+        written_as = scale.written_as(served, subresource)
         entries: list[Json] = []
 
-        def merged(live: Json) -> Json:
+        def merged(live: Json) -> Decoded:
             tree, entries[:] = self._preparer.ownership.applied(
-                served, live, config, options.manager, part or subresource, force=options.force
+                written_as, live, config, options.manager, subresource, force=options.force
             )
             error, unchanged = partial(inconvertible, config), unchanged_members(tree, live)
             ignore = FieldValidation.IGNORE
-            return normalised(_copy(tree), served.type, ignore, (), error, unchanged).tree
-
-        def want(old: Json | None) -> Json:
-            if old is None:
-                raise errors.not_found(served.resource, name)
-            new = merged(old)
-            meta.check_same_uid(new, old, served.resource)
-            return new
-
-        def decide(old: Json | None, new: Json) -> Decision:
-            fields = list(entries)
-            return self._preparer.replaced(
-                served, namespace, name, old, new, options, subresource, part=part, entries=fields
-            )
+            return normalised(_copy(tree), written_as.type, ignore, (), error, unchanged)
 
         tries_left = APPLY_TRIES
         while True:
             tries_left -= 1
             try:
-                change = _Change(want, decide, is_patch=True)
-                return await self._write(
-                    served, namespace, name, change, options, subresource=part or subresource
-                )
+                change = Change(merged, is_patch=True, applied=entries)
+                return await self._write(served, namespace, name, change, options, subresource)
             except NotFound:
-                if part or subresource:
+                if subresource:
                     raise
-            new = merged({})
+            new = merged({}).tree
             check_creatable(served, new, name)
             try:
                 return await self.create(served, namespace, new, options, entries=list(entries))
             except AlreadyExists:  # created concurrently: retry as an update
                 if not tries_left:
                     raise
-
-    async def update_scale(
-        self,
-        served: ResourceType,
-        namespace: str,
-        name: str,
-        change: Callable[[Json], Json],
-        options: Options,
-    ) -> Written:
-        """Update an object through its Scale; `change` maps the current Scale to the new one."""
-        resource = served.resource
-
-        def want(old: Json | None) -> Json:
-            if old is None:
-                raise errors.not_found(resource, name)
-            return change(scale.view(old, served))
-
-        def decide(old: Json | None, wanted: Json) -> Decision:
-            assert old is not None
-            causes = list(scale.validate(wanted))
-            if causes:
-                raise errors.invalid(scale.SCALE, name, causes)
-            new = scale.apply(old, wanted, served)
-            return self._preparer.replaced(served, namespace, name, old, new, options, part="scale")
-
-        update = _Change(want, decide, lambda found: scale.view(found, served))
-        written = await self._write(served, namespace, name, update, options, subresource="scale")
-        return Written(orjson.dumps(scale.view(orjson.loads(written.raw), served)))
 
     async def modify(
         self,
@@ -351,19 +297,23 @@ class Registry:
             dry_run=dry_run,
         )
         review = Review(self._admission, attrs, served)
-        outcome = await self._transactor.write(
-            versions.stored_as(served),
-            namespace,
-            name,
-            deleting(served, name, delete_options, review, self._clock),
-            dry_run=dry_run,
-            review=review.validation,
-        )
+        write = partial(self._transactor.write, versions.stored_as(served), namespace, name)
+        decide = deleting(served, name, delete_options, review, self._clock)
         warnings = deletion.warnings(delete_options, resource)
-        if outcome.is_removed and not deletion.returns_deleted_object(resource):
+        with warn_on_error(warnings):
+            outcome = await write(decide, dry_run=dry_run, review=review.validation)
+        is_removed = outcome.is_removed
+        if not is_removed and deletion.is_removable(
+            orjson.loads(outcome.raw), strategies.of(served)
+        ):
+            is_removed = True
+            with partly_done(), suppress(NotFound):  # its node was faster
+                outcome = outcome if dry_run else await write(removing(resource, outcome.raw))
+        if is_removed and not deletion.returns_deleted_object(resource):
             status = deletion.success(resource, orjson.loads(outcome.raw))
             return Written(orjson.dumps(status), warnings=warnings)
-        return Written(await _served_json(outcome, served), warnings=warnings)
+        is_accepted = not is_removed and delete_options.get("orphanDependents") is False
+        return Written(await _served_json(outcome, served), False, warnings, is_accepted)
 
     async def delete_if_exists(
         self,
@@ -386,10 +336,9 @@ class Registry:
         served: ResourceType,
         namespace: str,
         name: str,
-        change: "_Change",
+        change: "Change",
         options: Options,
-        warnings: Sequence[str] = (),
-        subresource: str = "",
+        subresource: str,
     ) -> Written:
         resource = served.resource
         attrs = Attributes(
@@ -404,66 +353,25 @@ class Registry:
             is_patch=change.is_patch,
         )
         review = Review(self._admission, attrs, served)
-        advice: list[str] = []
-
-        pending: dict[str, Json] = {}
-        """Decided objects by resourceVersion, kept while a webhook converts them."""
-
-        def decide_stored(old: Json | None) -> Decision:
-            version = trees.text(old, "metadata.resourceVersion")
-            if version in pending:
-                return Store(versions.to_storage(pending[version], served))
-            current = None if old is None else versions.from_storage(old, served)
-            decision = change.decide(current, review.desired(current, change.want))
-            if isinstance(decision, Leave) and current and versions.needs_migration(old, served):
-                decision = Store(current)
-            match decision:
-                case Store(tree):
-                    allocated = self._transactor.allocated(resource, current, tree)
-                    review.record(change.viewed(current), change.viewed(allocated))
-                    advice[:] = self._preparer.warnings(served, tree, current, subresource)
-                    pending[version] = tree
-                    stored = versions.to_storage(tree, served)
-                    del pending[version]
-                    return Store(stored)
-                case Remove(last):
-                    review.record(change.viewed(current), change.viewed(last))
-                case Leave():
-                    review.record(change.viewed(current), change.viewed(current))
-            return decision
-
+        update = Update(self._preparer, self._transactor, served, attrs, change, options, review)
         try:
-            with warn_on_error(warnings, advice):
-                outcome: Outcome = await self._transactor.write(
+            with warn_on_error(update.warnings, update.advice):
+                outcome = await self._transactor.write(
                     versions.stored_as(served),
                     namespace,
                     name,
-                    decide_stored,
+                    update.decide,
                     dry_run=options.dry_run,
-                    prepare=review.mutation(change.want),
+                    prepare=review.mutation(update.want),
                     review=review.validation,
                     charge=attrs.charge,
                 )
         finally:
             attrs.charge.end()
-        warnings = [*warnings, *advice]
-        return Written(await _served_json(outcome, served), outcome.is_new, warnings)
-
-
-@dataclass(frozen=True, slots=True)
-class _Change:
-    """A change of one object."""
-
-    want: Want
-    decide: Callable[[Json | None, Json], Decision]
-    """Maps the stored and the desired object to a decision."""
-    view: Callable[[Json], Json] | None = None
-    """Converts the object for admission, e.g. to its Scale."""
-    is_patch: bool = False
-
-    def viewed(self, obj: Json | None) -> Json | None:
-        """Return the object as validating plugins see it."""
-        return obj if obj is None or self.view is None else self.view(obj)
+        raw = update.last or await _served_json(outcome, served)
+        if subresource == "scale":
+            raw = orjson.dumps(scale.view(orjson.loads(raw), served))
+        return Written(raw, outcome.is_new, [*update.warnings, *update.advice])
 
 
 def creation(new: Json, resource: Resource, namespace: str, options: Options) -> Attributes:

@@ -7,11 +7,13 @@ corrupt_obj_deleter.go.
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+import orjson
+
 from pybernetes.component.clock import Clock
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import StorageReadError, Unexplained
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies
@@ -49,6 +51,18 @@ def deleting(
                 return Store(obj)
             case _:
                 return Leave()
+
+    return decide
+
+
+def removing(resource: Resource, marked: bytes) -> Decide:
+    """Return the decision that removes an object whose grace period has just been set to 0."""
+    metadata = orjson.loads(marked)["metadata"]
+
+    def decide(old: Json | None) -> Decision:
+        if old is None or old["metadata"]["uid"] != metadata["uid"]:
+            raise errors.not_found(resource, metadata["name"])
+        return Remove(old)
 
     return decide
 

@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import meta, strategies, trees
-from ..core.writing import versions
+from ..core.writing import scale, versions
 from .admission_chain import Attributes, Chain, Stages
 from .decision_runner import run_decision
 
@@ -54,8 +54,10 @@ class Review:
                 new = want(old)
                 metadata = trees.ensure(new, "metadata")
                 meta.match_request_namespace(metadata, attributes.resource, attributes.namespace)
-                if attributes.subresource != "scale":
+                if attributes.subresource != "scale":  # an apply is not defaulted yet
                     strategies.of(self._served).default(new)
+                elif old is not None:
+                    old = scale.view(old, self._served)
                 await stages.admit(dataclasses.replace(attributes, old=old, new=new))
                 self._admitted = new
 

@@ -55,7 +55,8 @@ class WorkloadApi(Api):
             if is_first:
                 self._store.put(self.ref, self.defaulted(new, applier, entries))
             else:
-                self._replace(self._normalised(new), Options(manager=applier), entries=entries)
+                options = Options(manager=applier)
+                self._replace(self._normalised(new), options, entries=entries, operation="Apply")
             return
         last, self._last_release = self._last_release, manifest
         if applier == "client-side":

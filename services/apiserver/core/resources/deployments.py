@@ -4,7 +4,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import trees
-from ..resource import Context, Strategy
+from ..resource import Context
 from ..rules import checks
 from ..rules.checks import Causes
 from . import workloads
@@ -21,7 +21,7 @@ class Deployments(Workloads):
     skips_schema_validation = True
     has_status = True
     has_generation = True
-    status_preserves = (*Strategy.status_preserves, "labels")
+    status_preserves = ("labels",)
     columns = (
         cols.NAME,
         cols.computed("Ready", workloads.ready, "Ready replicas out of desired replicas."),

@@ -9,13 +9,12 @@ from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import keep
+from ..resource import OBJECT_METADATA, keep
 from ..rules import checks
 from ..rules.checks import Causes
 
 _RESIZABLE = ("cpu", "memory")
 _LISTS = ("containers", "initContainers")
-_METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
 
 
 def keep_all_but_ephemeral(new: Json, old: Json) -> None:
@@ -152,5 +151,5 @@ def _resized(container: Json, update: Json) -> Json:
 
 
 def _keep_metadata(new: Json, old: Json) -> None:
-    for key in _METADATA:
+    for key in OBJECT_METADATA:
         keep(trees.ensure(new, "metadata"), trees.members(old, "metadata"), key)

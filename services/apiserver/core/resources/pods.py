@@ -43,6 +43,8 @@ class Pods(Strategy):
     is_templated = True
     has_status = True
     has_generation = True
+    has_grace_period = True
+    status_preserves = ("ownerReferences", "deletionTimestamp")
     columns = pod_columns.COLUMNS
     field_paths = selectable(
         "spec.nodeName",

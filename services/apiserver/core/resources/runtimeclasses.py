@@ -19,6 +19,7 @@ class RuntimeClasses(Strategy):
     """node.k8s.io/v1 RuntimeClass."""
 
     skips_schema_validation = True
+    creates_on_update = True
     needs_resource_version = True
     columns = (cols.NAME, cols.at("Handler", "handler"), cols.AGE)
 

@@ -104,7 +104,8 @@ class Entry:
             forms = self._forms = {}
         encoded = forms.get(name)
         if encoded is None:
-            encoded = forms[name] = trimmed(make(self.raw))
+            encoded = make(self.raw)
+            encoded = forms[name] = encoded if encoded is self.raw else trimmed(encoded)
         return encoded
 
     def bare(self) -> "Entry":

@@ -4,14 +4,15 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go and
 generic/registry/store.go.
 """
 
+from dataclasses import replace
 from datetime import datetime, timedelta
 
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 
-from .. import meta, trees
+from .. import trees
 from ..resource import Strategy
 from ..watching.unreadable import OPTION
 
@@ -20,6 +21,11 @@ FINALIZER_ORPHAN = "orphan"
 GRACE_MAX_S = 1 << 33
 """About 270 years. Differs: longer periods are cut, so that the deadline is a valid date."""
 _POLICIES = ("Orphan", "Background", "Foreground")
+_OF_POLICY = {"Orphan": FINALIZER_ORPHAN, "Foreground": FINALIZER_FOREGROUND}
+_PRECONDITIONS = {
+    "uid": ("UID", "deleted and then recreated"),
+    "resourceVersion": ("ResourceVersion", "modified"),
+}
 _JOBS = ("batch", "jobs")
 _ORPHANING = (_JOBS, ("", "replicationcontrollers"))
 """Resources that orphan their pods by default, as their v1 APIs always have."""
@@ -28,7 +34,7 @@ _NOT_WITH_UNSAFE = (
 )
 _RETURNED = frozenset(
     {"persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates", "resourcequotas"}
-    | {"serviceaccounts", "services"}
+    | {"namespaces", "serviceaccounts", "services"}
 )
 
 
@@ -41,7 +47,10 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """Store `obj` with its deletionTimestamp; finalizers or the grace period delay the removal."""
+    """Store `obj` with its deletionTimestamp; finalizers or the grace period delay the removal.
+
+    A pod is marked even if nothing does, and then removed by a second write.
+    """
 
     obj: Json
 
@@ -63,27 +72,41 @@ def decide(
     not change `obj`.
     """
     options = _checked(options)
-    meta.check_preconditions(options.get("preconditions"), obj, resource)
+    _check_preconditions(options.get("preconditions") or {}, obj, resource)
     grace_s = min(max(0, strategy.graceful_delete(obj, options)), GRACE_MAX_S)
     marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
     metadata = marked["metadata"]
     is_terminating = bool(metadata.get("deletionTimestamp"))
-    orphans = not is_terminating and (resource.group, resource.plural) in _ORPHANING
-    finalizers = _finalizers(metadata.get("finalizers") or [], options, orphans_by_default=orphans)
+    left_s = metadata.get("deletionGracePeriodSeconds", 0) if is_terminating else None
+    if left_s and min(options.get("gracePeriodSeconds", left_s), left_s) == left_s:
+        return Keep()
+    finalizers = _finalizers(metadata.get("finalizers") or [], options, resource)
     if finalizers:
         metadata["finalizers"] = finalizers
     else:
         metadata.pop("finalizers", None)
     if is_terminating:
-        grace_s = min(grace_s, trees.count(obj, "metadata.deletionGracePeriodSeconds"))
+        grace_s = options["gracePeriodSeconds"] if left_s else 0
     _mark(metadata, grace_s, now)
     if not is_terminating:
         strategy.mark_deleted(marked)
     if strategy.blocks_removal(marked):  # a Namespace waits for its controller, not for a period
         del metadata["deletionGracePeriodSeconds"]
-    if is_removable(marked, strategy):
+    if is_removable(marked, strategy) and not (strategy.has_grace_period and left_s != 0):
         return Remove(obj)
     return Keep() if marked == obj else Mark(marked)
+
+
+def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> None:
+    for key, (name, event) in _PRECONDITIONS.items():
+        wanted, actual = preconditions.get(key), trees.text(obj, f"metadata.{key}")
+        if wanted is not None and wanted != actual:
+            raise errors.conflict(
+                replace(resource, plural=resource.kind),
+                trees.name_of(obj),
+                f"the {name} in the precondition ({wanted}) does not match the {name} in record "
+                f"({actual}). The object might have been {event}",
+            )
 
 
 def is_removable(obj: Json, strategy: Strategy) -> bool:
@@ -114,26 +137,20 @@ def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
     metadata["deletionGracePeriodSeconds"] = grace_s
 
 
-def _finalizers(existing: list[str], options: Json, *, orphans_by_default: bool) -> list[str]:
+def _finalizers(existing: list[str], options: Json, resource: Resource) -> list[str]:
     """Return the finalizers, adjusted for the propagation policy."""
     policy = options.get("propagationPolicy")
     if policy is None and options.get("orphanDependents") is not None:
         policy = "Orphan" if options["orphanDependents"] else "Background"
+    if resource.plural == "events" and resource.group in ("", "events.k8s.io"):
+        policy = "Background"  # they cannot be owners
     if policy is None:
-        has_gc_finalizer = FINALIZER_FOREGROUND in existing or FINALIZER_ORPHAN in existing
-        return (
-            [*existing, FINALIZER_ORPHAN]
-            if orphans_by_default and not has_gc_finalizer
-            else existing
-        )
-    others = [name for name in existing if name not in (FINALIZER_FOREGROUND, FINALIZER_ORPHAN)]
-    match policy:
-        case "Foreground":
-            return [*others, FINALIZER_FOREGROUND]
-        case "Orphan":
-            return [*others, FINALIZER_ORPHAN]
-        case _:
-            return others
+        default = [FINALIZER_ORPHAN] if (resource.group, resource.plural) in _ORPHANING else []
+        wanted = [name for name in existing if name in _OF_POLICY.values()] or default
+    else:
+        wanted = [_OF_POLICY[policy]] if policy in _OF_POLICY else []
+    finalizers = [*(name for name in existing if name not in _OF_POLICY.values()), *wanted]
+    return existing if set(finalizers) == set(existing) else finalizers
 
 
 def _checked(options: Json) -> Json:
@@ -195,7 +212,9 @@ def _invalid_option(detail: str) -> Invalid:
 
 
 def returns_deleted_object(resource: Resource) -> bool:
-    """Return whether a DELETE responds with the deleted object, as for some core resources."""
+    """Return whether a DELETE responds with the deleted object instead of a Status."""
+    if resource.group in ("resource.k8s.io", "storage.k8s.io"):
+        return True
     return not resource.group and resource.plural in _RETURNED
 
 

@@ -1,9 +1,14 @@
 """The scale subresource: reads and writes a workload as an autoscaling/v1 Scale."""
 
+from dataclasses import replace
+from functools import cache
 from typing import Final
 
-from pybernetes.machinery import labels
+from pybernetes.machinery import errors, labels
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.schema import entries, fieldsets, scheme
+from pybernetes.schema.entries import APPLY, Managers, Owned
+from pybernetes.schema.fieldsets import LEAF, Fields
 from pybernetes.schema.scheme import ResourceType
 
 from .. import columns, trees
@@ -11,13 +16,13 @@ from ..custom.kind import CustomResource
 from ..custom.scaling import Paths
 from ..resource import Strategy
 from ..rules import checks
-from ..rules.checks import Causes
 
 SCALE = Resource("autoscaling", "v1", "Scale", "scales", namespaced=True)
 
 UNSET_REPLICAS: Final = -(1 << 31)
 """Sentinel for an object whose replicas field is unset."""
 
+_REPLICAS: Final[Fields] = {"f:spec": {"f:replicas": LEAF}}
 _COPIED_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
@@ -57,7 +62,7 @@ def view(obj: Json, served: ResourceType) -> Json:
 def read(obj: Json, served: ResourceType) -> Json:
     """Return the Scale of an object. Raises Internal if its replicas field is unset."""
     scale_view, paths = view(obj, served), _paths(served)
-    if paths is not None and scale_view["spec"]["replicas"] == UNSET_REPLICAS:
+    if paths is not None and scale_view["spec"].get("replicas") == UNSET_REPLICAS:
         raise paths.missing_replicas_error()
     return scale_view
 
@@ -72,23 +77,69 @@ def _scale(obj: Json, replicas: int, status: Json) -> Json:
         "kind": SCALE.kind,
         "apiVersion": SCALE.api_version,
         "metadata": {key: metadata[key] for key in _COPIED_METADATA if key in metadata},
-        "spec": {"replicas": replicas},
+        "spec": {"replicas": replicas} if replicas else {},
         "status": status,
     }
 
 
-def validate(scale: Json) -> Causes:
-    """Validate the Scale of a request."""
-    replicas = trees.count(scale, "spec.replicas")
-    if replicas != UNSET_REPLICAS:
-        yield from checks.at_least("spec.replicas", replicas, 0)
+def written_as(served: ResourceType, subresource: str) -> ResourceType:
+    """Return the type of the objects that an endpoint takes."""
+    return _scales() if subresource == "scale" else served
+
+
+@cache
+def _scales() -> ResourceType:
+    type_ = scheme.load().types["autoscaling.v1.Scale"]
+    return ResourceType(SCALE, "scale", (), (), (), {}, type_, "")
+
+
+def with_managers(obj: Json, served: ResourceType) -> Json:
+    """Return an object's Scale, managed by those who manage its replicas."""
+    managers = {
+        replace(key, api_version=SCALE.api_version): Owned(_REPLICAS, owned.time)
+        for key, owned in _managers(obj).items()
+        if fieldsets.intersection(owned.fields, _replicas_of(served))
+    }
+    result = view(obj, served)
+    if managers:
+        result["metadata"]["managedFields"] = entries.write(managers)
+    return result
+
+
+def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> list[Json]:
+    """Return an object's managedFields, in which its Scale's managers have the replicas.
+
+    As in Kubernetes, a new entry has no time. Differs: Kubernetes splits an Update entry that keeps
+    the replicas in two of the same name, of which the next write drops one.
+    """
+    replicas, version = _replicas_of(served), served.resource.api_version
+    scalers = {replace(key, api_version=version) for key in entries.read(of_scale, is_stored=True)}
+    managers = _managers(obj)
+    for key, owned in managers.items():
+        rest = fieldsets.difference(owned.fields, replicas)
+        if (scaler := replace(key, api_version=version)) not in scalers:
+            managers[key] = Owned(rest, owned.time)
+        elif rest != owned.fields and (rest or key.operation == APPLY):
+            scalers.remove(scaler)
+    return entries.write(managers | dict.fromkeys(scalers, Owned(replicas, "")))
+
+
+def _managers(obj: Json) -> Managers:
+    return entries.read(trees.at(obj, "metadata.managedFields"), is_stored=True)
+
+
+def _replicas_of(served: ResourceType) -> Fields:
+    paths, fields = _paths(served), LEAF
+    for name in reversed((paths.replicas if paths else ".spec.replicas").split(".")[1:]):
+        fields = {fieldsets.member_step(name): fields}
+    return fields
 
 
 def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
     """Return the object with the replicas of a Scale, to be written as an update.
 
     The Scale's uid and resourceVersion, if set, become the update's preconditions. Raises
-    BadRequest if its replicas are unset.
+    BadRequest if its replicas are unset, and Invalid if they are negative.
     """
     scale_metadata = trees.members(scale, "metadata")
     metadata = dict(trees.members(obj, "metadata"))
@@ -98,11 +149,12 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
     replicas = trees.count(scale, "spec.replicas")
     if replicas == UNSET_REPLICAS and (paths := _paths(served)) is not None:
         raise paths.empty_replicas_error()
-    return {**with_replicas(obj, replicas, served), "metadata": metadata}
+    if causes := list(checks.at_least("spec.replicas", replicas, 0)):
+        raise errors.invalid(SCALE, trees.name_of(obj), causes)
+    return {**_with_replicas(obj, replicas, served), "metadata": metadata}
 
 
-def with_replicas(obj: Json, replicas: int, served: ResourceType) -> Json:
-    """Return a copy of the object with its desired replicas set."""
+def _with_replicas(obj: Json, replicas: int, served: ResourceType) -> Json:
     paths = _paths(served)
     if paths is not None:
         return paths.set(obj, replicas)

@@ -5,6 +5,7 @@ import orjson
 import pytest
 
 from pybernetes.machinery.api_versions import rank
+from pybernetes.machinery.errors import Invalid
 from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core.allocators import (
     ClusterIps,
@@ -129,7 +130,8 @@ def test_scale_subresource_reads_and_updates_replicas() -> None:
     assert scaled["spec"]["replicas"] == 9
     assert scaled["metadata"]["resourceVersion"] == "4"
     assert obj["spec"]["replicas"] == 2
-    assert list(scale.validate({"spec": {"replicas": -1}}))
+    with pytest.raises(Invalid, match="must be greater than or equal to 0"):
+        scale.apply(obj, {"spec": {"replicas": -1}}, resource_type)
 
 
 def test_static_band_is_one_sixteenth_of_the_range_with_min_and_max() -> None:

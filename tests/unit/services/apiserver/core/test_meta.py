@@ -108,7 +108,7 @@ def test_update_with_a_different_uid_is_a_conflict() -> None:
         ({"finalizers": ["mine"]}, "metadata.finalizers[0]", 'Invalid value: "mine": name is neit'),
         (
             {"ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "a"}]},
-            "metadata.ownerReferences[0].uid",
+            "metadata.ownerReferences.uid",
             'Invalid value: "": must not be empty',
         ),
     ],

@@ -9,7 +9,7 @@ from pybernetes.machinery.errors import ApiError, BadRequest
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core.resource import Strategy
-from pybernetes.services.apiserver.wire.decode import FieldValidation, tree_of
+from pybernetes.services.apiserver.wire.decode import FieldValidation
 from pybernetes.services.apiserver.writing.patches import Patch, PatchRequest, PatchType
 
 
@@ -17,7 +17,8 @@ def patched(type_: PatchType, changes: Any, tree: Json | None = None) -> Json:
     schema = scheme.load().kind("", "v1", "ConfigMap")
     assert schema is not None
     request = PatchRequest(type_, orjson.dumps(changes))
-    return tree_of(Patch(request, schema).applied_to(tree or {"data": {"a": "1"}}), schema)
+    old = tree or {"data": {"a": "1"}}
+    return Patch(request, schema).decoded(old, FieldValidation.WARN, Strategy(), "a").tree
 
 
 def test_patched_value_is_checked_although_python_finds_it_equal_to_the_stored_one() -> None:
@@ -48,7 +49,7 @@ def test_patched_object_does_not_alias_the_original_or_the_patch(type_: PatchTyp
     patch = Patch(PatchRequest(type_, b'{"metadata":{"labels":{"a":"1"}}}'), schema)
     old: Json = {"metadata": {"name": "m", "finalizers": ["a/b"]}, "data": {"a": "1"}}
     for _ in range(2):  # a conflict makes the server apply the patch again
-        result = patch.applied_to(old)
+        result = patch.decoded(old, FieldValidation.WARN, Strategy(), "a").tree
         assert result["metadata"] == {**old["metadata"], "labels": {"a": "1"}}
         result["metadata"]["labels"]["b"] = result["data"]["b"] = "2"
         result["metadata"]["finalizers"].append("c/d")
@@ -61,7 +62,7 @@ def test_patched_object_does_not_alias_the_original_or_the_patch(type_: PatchTyp
         (PatchType.MERGE, {"kind": 3}),
         (PatchType.MERGE, {"apiVersion": ["v1"]}),
         (PatchType.MERGE, {"apiVersion": "a/b/c"}),
-        (PatchType.STRATEGIC, {"kind": {}}),
+        (PatchType.MERGE, {"kind": "Secret"}),
         (PatchType.JSON, [{"op": "replace", "path": "", "value": [1]}]),
         (PatchType.JSON, [{"op": "add", "path": "/kind", "value": 3}]),
     ],
@@ -71,4 +72,9 @@ def test_patch_that_corrupts_kind_or_api_version_is_rejected(
 ) -> None:
     with pytest.raises(ApiError) as raised:
         patched(type_, changes)
-    assert raised.value.http_code in (400, 422)
+    assert raised.value.http_code == 422
+
+
+def test_strategic_merge_patch_may_name_any_kind() -> None:
+    result = patched(PatchType.STRATEGIC, {"apiVersion": "apps/v1", "kind": "Deployment"})
+    assert (result["apiVersion"], result["kind"]) == ("v1", "ConfigMap")

@@ -35,10 +35,16 @@ def test_running_pod_is_marked_for_deletion_with_its_grace_period() -> None:
     assert outcome.obj["metadata"]["deletionGracePeriodSeconds"] == 30
 
 
-def test_unscheduled_terminal_or_force_deleted_pod_is_removed_at_once() -> None:
-    assert isinstance(decide(pod(node="")), Remove)
-    assert isinstance(decide(pod(phase="Succeeded")), Remove)
-    assert isinstance(decide(pod(), gracePeriodSeconds=0), Remove)
+def is_marked_then_removed(outcome) -> bool:
+    return outcome.obj["metadata"]["deletionGracePeriodSeconds"] == 0 and decide(
+        outcome.obj
+    ) == Remove(outcome.obj)
+
+
+def test_unscheduled_terminal_or_force_deleted_pod_has_no_grace_period() -> None:
+    assert is_marked_then_removed(decide(pod(node="")))
+    assert is_marked_then_removed(decide(pod(phase="Succeeded")))
+    assert is_marked_then_removed(decide(pod(), gracePeriodSeconds=0))
 
 
 def test_second_delete_can_only_shorten_the_grace_period() -> None:
@@ -49,7 +55,7 @@ def test_second_delete_can_only_shorten_the_grace_period() -> None:
     shortened = decide(first.obj, gracePeriodSeconds=5)
     assert isinstance(shortened, Mark)
     assert shortened.obj["metadata"]["deletionTimestamp"] == "2026-01-02T03:04:10Z"
-    assert isinstance(decide(first.obj, gracePeriodSeconds=0), Remove)
+    assert is_marked_then_removed(decide(first.obj, gracePeriodSeconds=0))
 
 
 @pytest.mark.parametrize(("requested_s", "grace_s"), [(5, 1), (0, 0)])
@@ -110,7 +116,7 @@ def test_namespace_stays_terminating_until_its_contents_are_deleted() -> None:
 
 
 def test_uid_precondition_protects_a_recreated_object() -> None:
-    with pytest.raises(Conflict, match="UID in precondition: u0"):
+    with pytest.raises(Conflict, match=r"UID in the precondition \(u0\)"):
         decide(pod(), preconditions={"uid": "u0"})
 
 
