@@ -25,6 +25,8 @@ TRANSPORT ?=
 ROOTLESS_NETWORK ?=
 SEEDS ?= 1-10
 OF ?= store
+# Empty: `make differential` compares both the API server and the controllers.
+PART ?=
 PODS ?= 3000
 # Empty: `make chaos` runs on one machine.
 MACHINES ?=
@@ -192,8 +194,8 @@ fuzz: setup  ## fuzz a test API server with requests generated from its OpenAPI 
 	$(BIN)/python -m tests.support.api_fuzz --seconds $(SECONDS) --seed $(SEED)
 
 .PHONY: differential
-differential: setup  ## play generated histories on our controllers and on kube-controller-manager (SEEDS=1-10 KUBE_CONTROLLER_MANAGER=FILE)
-	$(BIN)/python -m tests.support.differential $(SEEDS)
+differential: setup  ## play generated histories on our API server and controllers, and on Kubernetes' (SEEDS=1-10 PART=api|controllers KUBE_CONTROLLER_MANAGER=FILE)
+	$(BIN)/python -m tests.support.differential $(SEEDS) $(PART:%=--of %)
 
 simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF=store|rollbacks|autoscaling)
 	$(BIN)/python -m tests.support.simulated_$(OF) $(SEEDS)

@@ -12,10 +12,12 @@ from pathlib import Path
 import uvloop
 
 from tests.support import kube_apiserver
+from tests.support.api_differential import compare as api
 
 from . import cluster, histories
 from .compare import Comparison
 
+PARTS = ("api", "controllers")
 CONCURRENCY = 60
 """Histories spend most of their time waiting for timers."""
 
@@ -47,6 +49,7 @@ async def run(
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("seeds", help="seeds and ranges of them: 1-100,250")
+    parser.add_argument("--of", nargs="+", choices=PARTS, default=PARTS, help="what to compare")
     parser.add_argument("--no-shrink", action="store_true", help="print whole histories")
     parser.add_argument("--logs", type=Path, help="a new directory in which to keep the logs")
     arguments = parser.parse_args()
@@ -63,8 +66,12 @@ def main() -> int:
 
     with tempfile.TemporaryDirectory() as scratch:
         directory = arguments.logs or Path(scratch)
-        failed = uvloop.run(run(seeds, directory, report, not arguments.no_shrink))
-    report(f"{len(seeds)} seeds, {failed} differ")
+        failed, shrinks = 0, not arguments.no_shrink
+        for part in arguments.of:
+            job = (seeds, directory / part, report, shrinks)
+            count = api.run(*job) if part == "api" else uvloop.run(run(*job))
+            report(f"{part}: {len(seeds)} seeds, {count} differ")
+            failed += count
     return int(failed > 0)
 
 

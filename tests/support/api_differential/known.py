@@ -1,0 +1,53 @@
+"""What the comparison leaves out, and why. docs/differences.md has the rows that are named here."""
+
+from typing import Any
+
+from .histories import Step
+from .kinds import Json, Kind
+
+_OUR_WARNINGS = ("NetworkPolicies are not enforced", "SCTP")
+"""Row "Warnings"."""
+
+
+def is_intended(kind: Kind, ours: Json, real: Json) -> bool:
+    """Whether two responses with different status codes are a known difference."""
+    # Row "Status 500"
+    return real["code"] == 500 and not real["body"].get("reason") and ours["code"] in (400, 422)
+
+
+def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
+    """Whether a known difference leaves the servers with different objects; the history ends."""
+    # Row "Scale"
+    entries = real["body"].get("metadata", {}).get("managedFields", [])
+    managers = {
+        (it["manager"], it["operation"], it["apiVersion"], it.get("subresource")) for it in entries
+    }
+    is_unconverted = "to an invalid group/version: autoscaling/v1" in real["body"].get(
+        "message", ""
+    )
+    return step.subresource == "scale" and (len(managers) < len(entries) or is_unconverted)
+
+
+def comparable(kind: Kind, seen: Json) -> Json:
+    """Return a response without the parts that differ on purpose."""
+    body = dict(seen["body"])
+    if body.get("status") == "Failure":
+        # Messages quote Go values, and their wording changes with each release.
+        body.pop("message", "")
+        if details := body.get("details"):
+            causes = {f"{it.get('field')} {it.get('reason')}" for it in details.get("causes", ())}
+            body["details"] = {**details, "causes": " | ".join(sorted(causes))}
+    for column in body.get("columnDefinitions", ()):
+        del column["description"]  # row "Descriptions"
+    warnings = [it for it in seen["warnings"] if not any(ours in it for ours in _OUR_WARNINGS)]
+    # How often a controller has written is a matter of timing.
+    body = _without_versions(body) if kind.has_controller else body
+    return {**seen, "body": body, "warnings": warnings}
+
+
+def _without_versions(tree: Any) -> Any:
+    if isinstance(tree, list):
+        return [_without_versions(item) for item in tree]
+    if not isinstance(tree, dict):
+        return tree
+    return {key: key == "resourceVersion" or _without_versions(tree[key]) for key in tree}

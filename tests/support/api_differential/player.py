@@ -1,0 +1,106 @@
+"""Plays a history on one server, and records what a client sees."""
+
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import urlencode
+
+import orjson
+
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.waiting import until
+
+from .histories import Step
+from .kinds import Json, Kind
+from .masks import Masks
+
+_METHODS = {"create": "POST", "update": "PUT", "replace": "PUT", "delete": "DELETE"}
+_PATCHES = {
+    "merge": "application/merge-patch+json",
+    "strategic": "application/strategic-merge-patch+json",
+    "json": "application/json-patch+json",
+    "apply": "application/apply-patch+yaml",
+}
+_TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
+_MERGE = {"Content-Type": _PATCHES["merge"]}
+
+
+class Player:
+    def __init__(self, server: ApiServerProcess, kind: Kind) -> None:
+        self._server, self._kind, self._mask = server, kind, Masks()
+        self._name = kind.manifest()["metadata"].get("name")
+        self._path = f"{kind.collection}/{self._name}"
+        self._selected = f"{kind.collection}?fieldSelector=metadata.name%3D{self._name}"
+        self._since = ""
+
+    def __enter__(self) -> "Player":
+        if self._kind.is_stored:
+            self._since = self._server.request("GET", self._selected)[1]["metadata"]
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._kind.is_stored:
+            self._remove(self._path)
+
+    def send(self, step: Step) -> Json:
+        is_collection = step.verb == "create" and not step.subresource
+        path = self._kind.collection if is_collection else f"{self._path}/{step.subresource}"
+        path, body = path.rstrip("/"), step.body
+        if step.verb == "update":
+            status, live = self._server.request("GET", self._path)
+            if status == 200 and step.subresource == "scale":
+                status, live = self._server.request("GET", path)
+            body = live if status == 200 else body
+        media = {"Content-Type": _PATCHES.get(step.verb, "application/json")}
+        method, body = _METHODS.get(step.verb, "PATCH"), step.edited(body)
+        return self._seen(method, f"{path}?{urlencode(step.query)}", body, media)
+
+    def get(self) -> Json:
+        return self._seen("GET", self._path)
+
+    def views(self) -> Iterator[tuple[str, Any]]:
+        """Yield the object in each of the other ways to read it."""
+        for name, headers in (("list", {}), ("table", _TABLE)):
+            yield name, self._seen("GET", self._selected, headers=headers)
+        if "scale" in self._kind.subresources:
+            yield "scale", self._seen("GET", f"{self._path}/scale")
+        if not self._kind.has_controller:
+            yield (
+                "watch",
+                self._mask({"code": 200, "warnings": [], "body": {"events": self._events()}}),
+            )
+
+    def _seen(self, method: str, path: str, body: Any = None, headers: Any = None) -> Json:
+        response, raw = self._server.exchange(method, path, body, headers=headers)
+        reply, warnings = orjson.loads(raw), response.headers.get_all("Warning") or []
+        seen = {"code": response.status, "warnings": self._mask(warnings)}
+        if reply.get("status") == "Failure":
+            return {**seen, "body": Masks()(reply)}  # its message must not shift the numbers
+        if "items" in reply or "rows" in reply:  # the revision of a store that others write to
+            reply["metadata"]["resourceVersion"] = reply["metadata"]["resourceVersion"].isdigit()
+        return {**seen, "body": self._mask(reply)}
+
+    def _events(self) -> list[Json]:
+        """Return the history's watch events; another object's creation marks their end."""
+        last, events = self._kind.manifest(2), []
+        status, reply = self._server.request("POST", self._kind.collection, last)
+        assert status == 201, reply
+        query = urlencode({"watch": 1, **self._since})
+        with self._server.watch(f"{self._kind.collection}?{query}") as watch:
+            for type_, obj in watch:
+                if obj["metadata"].get("uid") == reply["metadata"]["uid"]:
+                    break
+                if type_ == "ERROR" or obj["metadata"]["name"] == self._name:
+                    events.append({"type": type_, "object": obj})
+        self._remove(f"{self._kind.collection}/{last['metadata']['name']}")
+        return events
+
+    def _remove(self, path: str) -> None:
+        def remove() -> int:
+            self._server.request("DELETE", path, {"gracePeriodSeconds": 0})
+            empty = {"metadata": {"finalizers": None}}
+            status, obj = self._server.request("PATCH", path, empty, headers=_MERGE)
+            if status == 200 and self._kind.name == "Namespace":
+                self._server.request("PUT", f"{path}/finalize", {**obj, "spec": {}})
+            return status
+
+        until(remove, 404)
