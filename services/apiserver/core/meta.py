@@ -276,8 +276,9 @@ def _validate_owners(references: list[Json]) -> Causes:
 
 def _validate_finalizers(finalizers: list[str], *, needs_path: bool) -> Causes:
     for index, finalizer in enumerate(finalizers):
-        field = f"metadata.finalizers[{index}]"
-        yield from checks.finalizer(field, finalizer, needs_path=needs_path)
+        yield from checks.named("metadata.finalizers", finalizer, names.qualified_name)
+        if needs_path:
+            yield from checks.named(f"metadata.finalizers[{index}]", finalizer, checks.finalizer)
     if "orphan" in finalizers and "foregroundDeletion" in finalizers:
         yield checks.invalid(
             "metadata.finalizers",

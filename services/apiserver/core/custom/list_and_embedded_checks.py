@@ -32,6 +32,7 @@ _LIST_TYPE: Final = "x-kubernetes-list-type"
 class _Embedded(Strategy):
     """The strategy for embedded resources: a name may be any valid URL path segment."""
 
+    allows_unqualified_finalizers = True
     name_rule = staticmethod(names.path_segment)
 
 

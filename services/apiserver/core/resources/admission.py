@@ -23,6 +23,7 @@ _SIDE_EFFECTS: Final = ("None", "NoneOnDryRun")
 class ValidatingWebhookConfigurations(Strategy):
     """admissionregistration.k8s.io/v1 ValidatingWebhookConfiguration."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     has_generation = True
     needs_resource_version = True

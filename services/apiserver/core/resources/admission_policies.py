@@ -36,6 +36,7 @@ _RESERVED: Final = re.compile(
 class ValidatingPolicies(Strategy):
     """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     has_status = True
     status_preserves = OBJECT_METADATA
@@ -86,6 +87,7 @@ class ValidatingPolicies(Strategy):
 class MutatingPolicies(Strategy):
     """admissionregistration.k8s.io/v1 MutatingAdmissionPolicy."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     has_generation = True
     needs_resource_version = True
@@ -112,6 +114,7 @@ class MutatingPolicies(Strategy):
 class MutatingBindings(Strategy):
     """admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     has_generation = True
     needs_resource_version = True

@@ -22,6 +22,7 @@ _STATUSES = ("True", "False", "Unknown")
 class ApiServices(Strategy):
     """apiregistration.k8s.io/v1 APIService."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     has_status = True
     status_preserves = OBJECT_METADATA

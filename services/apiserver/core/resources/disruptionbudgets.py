@@ -22,6 +22,7 @@ _COUNTS: Final = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "exp
 class PodDisruptionBudgets(Strategy):
     """policy/v1 PodDisruptionBudget."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     has_status = True
     has_generation = True

@@ -78,6 +78,7 @@ def _count(event: Json) -> int:
 class Events(Strategy):
     """v1 Event, validated leniently for compatibility with old clients."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
@@ -158,6 +159,7 @@ class NewEvents(Events):
     As in Kubernetes, errors use the v1 field names.
     """
 
+    allows_unqualified_finalizers = False
     name_rule = staticmethod(names.dns1123_subdomain)
     controller_field = "reportingController"
     columns = tuple(_of_stored(column) for column in Events.columns)

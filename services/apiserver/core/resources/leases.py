@@ -20,6 +20,7 @@ _STRATEGIES: Final = ("OldestEmulationVersion",)
 class Leases(Strategy):
     """coordination.k8s.io/v1 Lease."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     creates_on_update = True
     needs_resource_version = True

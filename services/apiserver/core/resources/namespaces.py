@@ -63,11 +63,15 @@ class Namespaces(Strategy):
     def validate_metadata(self, obj: Json) -> Causes:
         return rollbacks.validate_settings(obj)
 
+    def validate_create(self, obj: Json) -> Causes:
+        for finalizer in trees.items(obj, "spec.finalizers"):
+            yield from _validate_finalizer("spec.finalizers", finalizer)
+
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate finalizer names, and that the phase matches the deletionTimestamp."""
         if subresource == "finalize":
             for path, finalizer in trees.indexed(new, "spec.finalizers"):
-                yield from checks.finalizer(path, finalizer)
+                yield from _validate_finalizer(path, finalizer)
         if subresource == "status":
             is_terminating = bool(trees.text(new, "metadata.deletionTimestamp"))
             expected, state = (
@@ -84,3 +88,8 @@ class Namespaces(Strategy):
     def blocks_removal(self, obj: Json) -> bool:
         """Return whether the namespace controller has yet to delete the contents."""
         return bool(trees.items(obj, "spec.finalizers"))
+
+
+def _validate_finalizer(field: str, name: str) -> Causes:
+    for rule in (names.qualified_name, checks.finalizer):
+        yield from checks.named(field, name, rule)

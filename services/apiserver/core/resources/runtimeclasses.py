@@ -18,6 +18,7 @@ from .scheduling import validate_toleration
 class RuntimeClasses(Strategy):
     """node.k8s.io/v1 RuntimeClass."""
 
+    allows_unqualified_finalizers = True
     skips_schema_validation = True
     creates_on_update = True
     needs_resource_version = True

@@ -23,6 +23,7 @@ _RESOLUTIONS: Final = {"cpu": ("0.001", "CPU"), "memory": ("1", "memory")}
 class VerticalPodAutoscalers(Strategy):
     """autoscaling.k8s.io/v1 VerticalPodAutoscaler, built in here but a CRD upstream."""
 
+    allows_unqualified_finalizers = True
     has_status = True
     has_generation = True
     columns = (
@@ -63,6 +64,7 @@ class VerticalPodAutoscalers(Strategy):
 class Checkpoints(Strategy):
     """autoscaling.k8s.io/v1 VerticalPodAutoscalerCheckpoint."""
 
+    allows_unqualified_finalizers = True
     has_generation = True
     columns = (cols.NAME, cols.AGE)
 

@@ -220,14 +220,11 @@ def labels(field: str, label_map: Mapping[str, Any]) -> Causes:
             yield invalid(field, value, message)
 
 
-def finalizer(field: str, name: str, *, needs_path: bool = True) -> Causes:
-    """Require a standard or fully qualified finalizer name."""
-    messages = names.qualified_name(name)
-    for message in messages:
-        yield invalid(field, name, message)
-    if needs_path and not messages and "/" not in name and name not in STANDARD_FINALIZERS:
-        text = "name is neither a standard finalizer name nor is it fully qualified"
-        yield invalid(field, name, text)
+def finalizer(name: str) -> names.Messages:
+    """The name rule that requires a finalizer to be standard or to have a path."""
+    if "/" in name or name in STANDARD_FINALIZERS:
+        return ()
+    return ("name is neither a standard finalizer name nor is it fully qualified",)
 
 
 def annotation_keys(field: str, keys: Iterable[str]) -> Causes:
