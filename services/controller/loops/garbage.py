@@ -185,19 +185,22 @@ class GarbageCollector:
             state = self._owners.known(item, ref)
             if state is None:
                 state = await self._live_owner_state(item, ref)
-                recheck = recheck or state is Owner.SOLID
-                if state is Owner.SOLID:
+                if state is not Owner.ABSENT:
+                    recheck = True
                     self._unconfirmed[uid] = None
             owners.append(state)
         when = self._context.clock.now() + RECHECK_AFTER if recheck else None
         return garbage.Observed(item, tuple(owners), self._graph.dependents(uid), when)
 
     async def _live_owner_state(self, item: Object, ref: OwnerReference) -> Owner:
-        """Get an owner's state from the API server. An owner of an unknown kind counts as solid."""
+        """Get an owner's state from the API server.
+
+        Differs: the kinds of aggregated APIs are unknown here, because they cannot be watched.
+        """
         resource = await self._context.discovery.of_version(ref.api_version, ref.kind)
         if resource is None or not can_own(resource, item):
             log.debug("owner cannot be resolved", kind=ref.kind, name=ref.name)
-            return Owner.SOLID
+            return Owner.UNKNOWN
         try:
             owner = await self._context.client.get_raw(resource, ref.name, item.metadata.namespace)
         except errors.NotFound:

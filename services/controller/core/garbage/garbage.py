@@ -23,7 +23,8 @@ ORPHAN = "orphan"
 class Owner(Enum):
     """The state of the owner that an ownerReference points to."""
 
-    SOLID = "exists, or nobody can tell"
+    SOLID = "exists"
+    UNKNOWN = "cannot be looked up"
     ABSENT = "is gone"
     WAITING = "waits for its dependents to go"
 
@@ -38,7 +39,7 @@ class Observed:
     dependents: tuple[Object, ...]
     """All objects with an ownerReference to the item."""
     recheck_at: datetime | None = None
-    """Set if an owner was found only by a live read: the caches may never show its deletion."""
+    """Set if an owner may exist outside the caches, which may never show its deletion."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -55,10 +56,12 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     refs = meta.owner_references
     if not refs:
         return
+    if observed.recheck_at is not None:
+        yield RecheckAt(observed.recheck_at)
+    if Owner.UNKNOWN in observed.owners:
+        return
     if Owner.SOLID in observed.owners:
         yield from _remove_stale_owners(observed)
-        if observed.recheck_at is not None:
-            yield RecheckAt(observed.recheck_at)
     elif Owner.WAITING in observed.owners and observed.dependents:
         if any(map(is_waiting, observed.dependents)) and any(r.block_owner_deletion for r in refs):
             # break an ownership cycle, which would deadlock. The patch checks the version.

@@ -45,6 +45,11 @@ def test_absent_owner_reference_is_removed_if_another_owner_exists() -> None:
     assert actions(config_map("a", "here"), Owner.SOLID) == []
 
 
+@pytest.mark.parametrize("other", list(Owner))
+def test_object_with_an_owner_that_cannot_be_looked_up_is_left_alone(other: Owner) -> None:
+    assert actions(config_map("a", "strange", "other"), Owner.UNKNOWN, other) == []
+
+
 def test_foreground_deletion_waits_for_blocking_dependents() -> None:
     owner = config_map("o", terminating=True, finalizers=("foregroundDeletion", "x"))
     assert actions(owner, dependents=(config_map("d", "o"),)) == []
