@@ -293,13 +293,10 @@ def test_namespace_deletion_removes_pods_before_other_objects(cluster: LocalClus
     cluster.kubectl("create", "configmap", "kept", "-n", "ordered")
     cluster.kubectl("create", "-n", "ordered", "-f", "-", stdin=json.dumps(finalized_pod))
     cluster.kubectl("delete", "namespace", "ordered", "--wait=false")
-    condition = "--for=condition=NamespaceFinalizersRemaining"
+    condition = "--for=condition=NamespaceDeletionContentFailure=False"
     cluster.kubectl("wait", "namespace/ordered", condition, "--timeout=60s")
-    conditions = cluster.kubectl_json("get", "namespace", "ordered")["status"]["conditions"]
-    messages = {each["type"]: each["message"] for each in conditions}
-    assert messages["NamespaceContentRemaining"].endswith(": pods. has 1 resource instances")
-    assert messages["NamespaceFinalizersRemaining"].endswith(
-        ": example.com/held in 1 resource instances"
+    assert (
+        "deletionTimestamp" in cluster.kubectl_json("get", "pod/held", "-n", "ordered")["metadata"]
     )
     cluster.kubectl("get", "configmap", "kept", "-n", "ordered")
     release = '{"metadata": {"finalizers": null}}'

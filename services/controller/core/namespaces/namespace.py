@@ -132,12 +132,14 @@ def _conditions(
             for resource, remaining in current.items()
             if remaining.is_terminating
         ]
+    # as in Kubernetes, nothing is counted until the pods are gone
+    counted = {resource: each for resource, each in current.items() if not _is_pods(resource)}
     counts = [
         f"{resource.plural}.{resource.group} has {remaining.count} resource instances"
-        for resource, remaining in current.items()
+        for resource, remaining in counted.items()
     ]
     finalizers = Counter(
-        finalizer for remaining in current.values() for finalizer in remaining.finalizers
+        finalizer for remaining in counted.values() for finalizer in remaining.finalizers
     )
     finalizer_counts = [
         f"{finalizer} in {count} resource instances" for finalizer, count in finalizers.items()

@@ -69,22 +69,20 @@ def test_namespace_deletion_deletes_pods_before_other_resources() -> None:
 
 
 def test_conditions_report_remaining_content_and_finalizers() -> None:
-    with_finalizers = namespace.RemainingObjects(
-        2, ("x", "y", "x"), is_terminating=True, grace_s=30
-    )
-    status, recheck = deletion_actions(
-        pods=with_finalizers, configmaps=namespace.RemainingObjects(1)
-    )
+    with_finalizers = namespace.RemainingObjects(2, ("x", "y", "x"), is_terminating=True)
+    status, _ = deletion_actions(pods=with_finalizers, configmaps=with_finalizers)
+    assert true_conditions(status) == {}
+    status, recheck = deletion_actions(configmaps=with_finalizers)
     assert true_conditions(status) == {
         "NamespaceContentRemaining": (
-            "Some resources are remaining: pods. has 2 resource instances"
+            "Some resources are remaining: configmaps. has 2 resource instances"
         ),
         "NamespaceFinalizersRemaining": (
             "Some content in the namespace has finalizers remaining: "
             "x in 2 resource instances, y in 1 resource instances"
         ),
     }
-    assert recheck == RecheckAt(NOW + timedelta(seconds=16))
+    assert recheck == RecheckAt(NOW + timedelta(seconds=8.5))
     assert [each["type"] for each in status.tree["status"]["conditions"]] == [
         "NamespaceDeletionDiscoveryFailure",
         "NamespaceDeletionGroupVersionParsingFailure",
@@ -130,8 +128,8 @@ def test_foreign_conditions_and_transition_times_are_preserved() -> None:
         "lastTransitionTime": (NOW - timedelta(minutes=1)).isoformat(),
     }
     foreign = {"type": "StatusPatch", "status": "True", "reason": "E2E", "message": "theirs"}
-    terminating = namespace.RemainingObjects(1, is_terminating=True, grace_s=30)
-    status, _ = deletion_actions(pods=terminating, conditions=[before, foreign])
+    terminating = namespace.RemainingObjects(1, is_terminating=True)
+    status, _ = deletion_actions(configmaps=terminating, conditions=[before, foreign])
     assert true_conditions(status)["StatusPatch"] == "theirs"
     assert status.tree["status"]["conditions"][0]["lastTransitionTime"] == "2026-01-01T11:59:00Z"
 

@@ -99,7 +99,7 @@ def test_a_namespace_loses_its_pods_first_and_its_finalizer_last(start):
     cluster.edit(Pod, "done", status={"phase": "Succeeded"})
     cluster.put(Namespace, "other")
     cluster.put(Namespace, "default", **TERMINATING)
-    assert (problems(cluster), cluster.names(ConfigMap)) == (["SomeResourcesRemain"], ["settings"])
+    assert (problems(cluster), cluster.names(ConfigMap)) == ([], ["settings"])
     for name in ("web", "done"):
         cluster.delete(Pod, name, gracePeriodSeconds=0)
     assert (cluster.names(Namespace), cluster.names(ConfigMap)) == (["other"], [])
