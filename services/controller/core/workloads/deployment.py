@@ -91,7 +91,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         sets, update = yield from _create_new(deployment, sets)
         yield from _roll(observed, sets)
     else:
-        if sets.new is not None and _needs_progress_update(deployment, sets.new):
+        if sets.new is not None and not progress.has_progressing_condition(deployment):
             update = progress.found(sets.new)
         yield from _roll(observed, sets)
     yield from _write_status(observed, sets, update)
@@ -298,22 +298,10 @@ def _write_status(
         yield progress.status_patch(deployment, status)
     elif (when := progress.deadline(deployment)) is not None:
         yield RecheckAt(when)
-    # Write this last: until then, `_needs_progress_update` makes a retry update the status again.
     if sets.new is not None and _has_other_revision(deployment, sets.new):
         annotations = {well_known.REVISION: sets.new.metadata.annotations[well_known.REVISION]}
         tree = {"metadata": {"annotations": annotations}}
         yield Patch(deployment, tree, "status", is_versioned=False)  # does not bump the generation
-
-
-def _needs_progress_update(deployment: Deployment, new: ReplicaSet) -> bool:
-    """Whether the Progressing condition may not mention the new ReplicaSet yet.
-
-    Differs: after a crash, or a rollback to an existing ReplicaSet, Kubernetes keeps reporting the
-    previous one as available, and its progress deadline never expires.
-    """
-    return not progress.has_progressing_condition(deployment) or _has_other_revision(
-        deployment, new
-    )
 
 
 def _has_other_revision(deployment: Deployment, new: ReplicaSet) -> bool:

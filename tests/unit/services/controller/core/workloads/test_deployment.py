@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from pybernetes.api.apps_v1 import Deployment, ReplicaSet, ReplicaSetStatus
+from pybernetes.api.apps_v1 import Deployment, DeploymentStatus, ReplicaSet, ReplicaSetStatus
 from pybernetes.services.controller.core.actions import Create, Delete, Patch
 from pybernetes.services.controller.core.workloads import rollback_kinds, rollout
 from pybernetes.services.controller.core.workloads.deployment import (
@@ -176,6 +176,15 @@ def test_rollback_gives_the_old_replicaset_the_next_revision() -> None:
         REVISION: "3",
         "deployment.kubernetes.io/revision-history": "1",
     }
+
+
+def test_rollback_keeps_the_progressing_condition_until_a_pod_changes() -> None:
+    done = {"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"}
+    status = {"replicas": 3, "updatedReplicas": 3, "readyReplicas": 3, "availableReplicas": 3}
+    status = msgspec.convert(status | {"conditions": [done]}, DeploymentStatus)
+    owner = msgspec.structs.replace(deployment(3, "v1"), status=status)
+    result = actions(owner, owned(owner, "v1", 0, 3), owned(owner, "v2", 3, 2))
+    assert conditions(result)["Progressing"] == "NewReplicaSetAvailable"
 
 
 def test_a_paused_deployment_still_scales_in_proportion() -> None:
