@@ -34,8 +34,6 @@ PENDING_MAX = 1_000
 
 KNOWN_MAX = 4_096
 """Sent events remembered for counting. Source: client-go maxLruCacheEntries."""
-KNOWN_FOR = timedelta(minutes=10)
-"""Differs: an event that recurs after a longer pause becomes a new Event, not a higher count."""
 EXPIRE_EVERY = timedelta(minutes=1)
 
 ATTEMPTS_MAX = 12
@@ -83,11 +81,11 @@ class _Occurrences:
 
 @dataclass(slots=True)
 class _SentEvent:
-    """An Event that exists on the server."""
+    """An Event that was sent to the server."""
 
     name: str
     count: int
-    last: datetime
+    first: datetime
 
 
 class EventRecorder:
@@ -116,7 +114,8 @@ class EventRecorder:
         self._ids = ids
         self._rng = rng or random.Random()
         self._pending: OrderedDict[_Subject, _Occurrences] = OrderedDict()
-        self._sent: OrderedDict[_Subject, _SentEvent] = OrderedDict()
+        self._sent: OrderedDict[int, _SentEvent] = OrderedDict()
+        """By the subject's hash, which takes far less memory than its strings."""
         self._similar, self._budget = EventAggregator(), SpamFilter()
         self._expired_at = clock.now()
         self._sending: tuple[_Subject, ...] = ()
@@ -208,13 +207,10 @@ class EventRecorder:
         await self._idle.wait()
 
     def _expire(self, now: datetime) -> None:
-        """Forget past events, most of whose objects are gone."""
+        """Forget the limits of past events, most of whose objects are gone."""
         self._expired_at = now
         self._similar.expire(now)
         self._budget.expire(now)
-        for subject, sent in [*self._sent.items()]:
-            if now - sent.last > KNOWN_FOR and subject not in self._sending:
-                del self._sent[subject]
 
     async def _send(self, subject: _Subject, occurrences: _Occurrences) -> None:
         for attempt in range(ATTEMPTS_MAX):
@@ -233,9 +229,10 @@ class EventRecorder:
         self.dropped += 1
 
     async def _write(self, subject: _Subject, occurrences: _Occurrences) -> None:
-        sent = self._sent.get(subject)
+        key = hash(subject)
+        sent = self._sent.get(key)
         if sent is not None:
-            self._sent.move_to_end(subject)  # first, or the rest of the batch might evict it
+            self._sent.move_to_end(key)  # first, or the rest of the batch might evict it
             patch = {
                 "count": sent.count + occurrences.count,
                 "lastTimestamp": timestamps.format(occurrences.last),
@@ -244,16 +241,17 @@ class EventRecorder:
             try:
                 await self._client.patch(Event, sent.name, patch, _namespace(subject))
             except errors.NotFound:  # the Event has expired
-                del self._sent[subject]
+                self._sent.pop(key, None)
+                occurrences.name, occurrences.first = sent.name, sent.first
+                occurrences.count += sent.count
             else:
                 sent.count += occurrences.count
-                sent.last = occurrences.last
                 return
         occurrences.name = occurrences.name or f"{subject.name}.{self._ids.suffix(16)}"
         # created by an earlier attempt whose response was lost
         with suppress(errors.AlreadyExists):
             await self._client.create(Event, self._tree(subject, occurrences), _namespace(subject))
-        self._sent[subject] = _SentEvent(occurrences.name, occurrences.count, occurrences.last)
+        self._sent[key] = _SentEvent(occurrences.name, occurrences.count, occurrences.first)
         if len(self._sent) > KNOWN_MAX:
             self._sent.popitem(last=False)
 

@@ -1,6 +1,7 @@
 """The event recorder: writing, deduplication, retries and rate limits."""
 
 import asyncio
+import gc
 import weakref
 
 import pytest
@@ -65,10 +66,10 @@ async def test_repeated_event_increments_the_count_after_being_sent(
     recorder.event(POD, "Warning", "Failed", "no")
     await flush(recorder)
     assert [event.count for event in fake.list(Event)] == [3]
-    fake.remove(Event, fake.list(Event)[0].metadata.name, "default")
+    fake.remove(Event, name := fake.list(Event)[0].metadata.name, "default")
     recorder.event(POD, "Warning", "Failed", "no")
     await flush(recorder)
-    assert [event.count for event in fake.list(Event)] == [1]
+    assert [(event.metadata.name, event.count) for event in fake.list(Event)] == [(name, 4)]
 
 
 async def test_events_of_cluster_scoped_objects_use_the_default_namespace(
@@ -120,7 +121,7 @@ async def test_events_are_rate_limited_per_object(client: ObjectsClient, fake: F
     assert [each.count for each in fake.list(Event)] == [26]
 
 
-async def test_events_of_past_objects_are_forgotten(
+async def test_past_objects_are_forgotten_but_events_count_on_after_a_pause(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     class Name(str):
@@ -131,11 +132,13 @@ async def test_events_of_past_objects_are_forgotten(
     for minute in range(0, 60, 2):
         names.add(name := Name(f"job-{minute}"))
         recorder.event(Pod(metadata=ObjectMeta(name="job", uid=name)), "Normal", "Started", "")
-        recorder.event(POD, "Warning", "Unhealthy", "probe failed")
+        if minute % 20 == 0:
+            recorder.event(POD, "Warning", "Unhealthy", "probe failed")
         await flush(recorder)
         clock.advance(120)
+    gc.collect()
     assert set(names) == {f"job-{minute}" for minute in range(48, 60, 2)}
-    assert [each.count for each in fake.list(Event, "default") if each.type == "Warning"] == [30]
+    assert [each.count for each in fake.list(Event, "default") if each.type == "Warning"] == [3]
 
 
 async def test_a_batch_has_one_event_of_each_object(
