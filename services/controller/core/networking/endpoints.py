@@ -3,7 +3,8 @@
 Source: Kubernetes pkg/controller/endpoint/endpoints_controller.go.
 """
 
-from collections.abc import Iterator
+import math
+from collections.abc import Iterable, Iterator
 
 from pybernetes.api.core_v1 import (
     EndpointAddress,
@@ -14,14 +15,14 @@ from pybernetes.api.core_v1 import (
     Pod,
     Service,
 )
-from pybernetes.machinery import well_known
+from pybernetes.machinery import timestamps, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Create, Delete, Patch, labels_patch, tree_of
 from . import membership
-from .membership import Ports
+from .membership import Port, Ports
 
 ADDRESSES_MAX = 1_000
 """Maximum addresses per Endpoints object; more are truncated and OVER_CAPACITY is set.
@@ -33,6 +34,10 @@ OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
 MANAGER = "endpoint-controller"
 LEADER = "control-plane.alpha.kubernetes.io/leader"
 """Marks Endpoints that are used as a leader election lock."""
+
+Addresses = tuple[EndpointAddress, ...]
+Backend = tuple[EndpointAddress, bool, Ports]
+"""An address, whether it is ready, and its ports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,53 +67,71 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return
     if not membership.has_managed_endpoints(service):
         return
-    subsets, is_truncated = _truncated(_subsets(service, observed.pods))
-    labels = _labels(service)
-    annotations = {OVER_CAPACITY: "truncated"} if is_truncated else {}
-    if existing is None:
-        meta: Json = {
-            "name": service.metadata.name,
-            "namespace": service.metadata.namespace,
-            "labels": labels,
-        }
-        if annotations:
-            meta["annotations"] = annotations
-        yield Create(Endpoints, {"metadata": meta, "subsets": [tree_of(sub) for sub in subsets]})
-        return
+    subsets, is_truncated = _truncated(_grouped(_backends(service, observed.pods)))
+    old = existing or Endpoints()
     patch: Json = {}
-    if subsets != existing.subsets:
+    annotations: Json = {}
+    is_same = subsets == old.subsets or subsets == _grouped(_backends_in(old.subsets))
+    if existing is None or not is_same:
         patch["subsets"] = [tree_of(subset) for subset in subsets]
-    meta = {}
-    if changed := labels_patch(existing.metadata.labels, labels):
-        meta["labels"] = changed
-    if (OVER_CAPACITY in existing.metadata.annotations) != is_truncated:
-        meta["annotations"] = annotations or {OVER_CAPACITY: None}
-    if meta:
-        patch["metadata"] = meta
-    if patch:
-        yield Patch(existing, patch)
+        transitions = membership.transition_times(service, observed.pods)
+        since = membership.trigger_time(_readiness(old.subsets), _readiness(subsets), transitions)
+        if existing is None and (created := service.metadata.creation_timestamp):
+            since = timestamps.format(created)
+        annotations[well_known.LAST_CHANGE_TRIGGER_TIME] = since
+    annotations[OVER_CAPACITY] = "truncated" if is_truncated else None
+    changes = {
+        "labels": labels_patch(old.metadata.labels, _labels(service)),
+        "annotations": {
+            key: text
+            for key, text in annotations.items()
+            if old.metadata.annotations.get(key) != text
+        },
+    }
+    meta = {name: change for name, change in changes.items() if change}
+    if existing is None:
+        names = {"name": service.metadata.name, "namespace": service.metadata.namespace}
+        yield Create(Endpoints, {"metadata": names | meta, **patch})
+    elif patch or meta:
+        yield Patch(existing, patch | {"metadata": meta})
 
 
-def _subsets(service: Service, candidates: tuple[Pod, ...]) -> tuple[EndpointSubset, ...]:
-    """Return the addresses, grouped by ports and sorted."""
+def _backends(service: Service, candidates: tuple[Pod, ...]) -> Iterator[Backend]:
     publish_not_ready = service.spec.publish_not_ready_addresses
     family = membership.families(service)[0]
-    ready: dict[Ports, list[EndpointAddress]] = {}
-    not_ready: dict[Ports, list[EndpointAddress]] = {}
     for pod in membership.members(service, candidates):
         ports = membership.ports_of(service, pod)
         ip = membership.address(pod, family)
         is_terminating = pod.metadata.deletion_timestamp is not None
         if ip is None or (is_terminating and not publish_not_ready):
             continue
-        if not ports and (service.spec.ports or not membership.is_headless(service)):
-            continue
-        group = ready if publish_not_ready or pods.is_ready(pod) else not_ready
-        group.setdefault(ports, []).append(_address(service, pod, ip))
+        if ports or (not service.spec.ports and membership.is_headless(service)):
+            yield _address(service, pod, ip), publish_not_ready or pods.is_ready(pod), ports
+
+
+def _backends_in(subsets: Iterable[EndpointSubset]) -> Iterator[Backend]:
+    for subset in subsets:
+        ports = tuple(
+            Port(port.name, port.protocol or "TCP", port.port, port.app_protocol or "")
+            for port in subset.ports
+        )
+        yield from ((address, True, ports) for address in subset.addresses)
+        yield from ((address, False, ports) for address in subset.not_ready_addresses)
+
+
+def _grouped(backends: Iterable[Backend]) -> tuple[EndpointSubset, ...]:
+    """Return one subset for each set of ports that have the same addresses, sorted."""
+    by_port: dict[Ports, list[tuple[EndpointAddress, bool]]] = {}
+    for address, is_ready, ports in sorted(backends, key=lambda each: (each[0].ip, _uid(each[0]))):
+        for key in [(port,) for port in ports] or [()]:
+            by_port.setdefault(key, []).append((address, is_ready))
+    groups: dict[tuple[tuple[EndpointAddress, bool], ...], list[Port]] = {}
+    for key, addresses in sorted(by_port.items()):
+        groups.setdefault(tuple(addresses), []).extend(key)
     return tuple(
         EndpointSubset(
-            addresses=tuple(sorted(ready.get(ports, ()), key=_ip)),
-            not_ready_addresses=tuple(sorted(not_ready.get(ports, ()), key=_ip)),
+            addresses=tuple(address for address, is_ready in addresses if is_ready),
+            not_ready_addresses=tuple(address for address, is_ready in addresses if not is_ready),
             ports=tuple(
                 EndpointPort(
                     name=port.name,
@@ -119,30 +142,36 @@ def _subsets(service: Service, candidates: tuple[Pod, ...]) -> tuple[EndpointSub
                 for port in ports
             ),
         )
-        for ports in sorted(ready.keys() | not_ready.keys())
+        for addresses, ports in groups.items()
     )
 
 
 def _truncated(
     subsets: tuple[EndpointSubset, ...],
 ) -> tuple[tuple[EndpointSubset, ...], bool]:
-    """Keep as many addresses as fit, ready ones first."""
+    """Keep as many addresses as fit, ready ones first; each subset keeps its share."""
     if sum(len(sub.addresses) + len(sub.not_ready_addresses) for sub in subsets) <= ADDRESSES_MAX:
         return subsets, False
-    capacity = ADDRESSES_MAX
-    ready = []
-    for subset in subsets:
-        ready.append(subset.addresses[:capacity])
-        capacity -= len(ready[-1])
-    truncated = []
-    for subset, addresses in zip(subsets, ready, strict=True):
-        others = subset.not_ready_addresses[:capacity]
-        capacity -= len(others)
-        if addresses or others:
-            truncated.append(
-                EndpointSubset(addresses=addresses, not_ready_addresses=others, ports=subset.ports)
-            )
-    return tuple(truncated), True
+    ready = [*_shares([sub.addresses for sub in subsets], ADDRESSES_MAX)]
+    capacity = ADDRESSES_MAX - sum(map(len, ready))
+    not_ready = _shares([sub.not_ready_addresses for sub in subsets], capacity)
+    return tuple(
+        EndpointSubset(addresses=addresses, not_ready_addresses=others, ports=subset.ports)
+        for subset, addresses, others in zip(subsets, ready, not_ready, strict=True)
+        if addresses or others
+    ), True
+
+
+def _shares(lists: list[Addresses], capacity: int) -> Iterator[Addresses]:
+    total, left = sum(map(len, lists)) or 1, capacity
+    for addresses in lists:
+        kept = addresses[: min(left, math.ceil(len(addresses) * capacity / total))]
+        left -= len(kept)
+        yield kept
+
+
+def _readiness(subsets: Iterable[EndpointSubset]) -> dict[str, bool]:
+    return {_uid(address): is_ready for address, is_ready, _ in _backends_in(subsets)}
 
 
 def _address(service: Service, pod: Pod, ip: str) -> EndpointAddress:
@@ -159,8 +188,8 @@ def _address(service: Service, pod: Pod, ip: str) -> EndpointAddress:
     )
 
 
-def _ip(address: EndpointAddress) -> str:
-    return address.ip
+def _uid(address: EndpointAddress) -> str:
+    return address.target_ref.uid if address.target_ref else ""
 
 
 def _labels(service: Service) -> dict[str, str]:

@@ -1,12 +1,12 @@
 """The EndpointSlice reconciler: lists each Service's backends in slices of bounded size.
 
 Pods with the same target port numbers share slices. A pod stays in its slice as long as possible,
-so that a change touches one slice.
+so that a change touches one slice. A slice that would be deleted is reused for other ports.
 
 Source: Kubernetes staging/src/k8s.io/endpointslice/reconciler.go.
 """
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import field
 from datetime import datetime
 
@@ -17,7 +17,7 @@ from pybernetes.api.discovery_v1 import (
     EndpointPort,
     EndpointSlice,
 )
-from pybernetes.machinery import timestamps, well_known
+from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.machinery.well_known import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.primitives.dataclass import dataclass
@@ -37,6 +37,7 @@ MANAGER = "endpointslice-controller.k8s.io"
 
 Group = tuple[str, Ports]
 """The address family and ports, which all endpoints of a slice share."""
+Endpoints = tuple[Endpoint, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,21 +69,31 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     for endpoint_slice in sorted(slices, key=lambda each: each.metadata.name):
         if controls(observed.service, endpoint_slice):
             existing.setdefault(group_of(endpoint_slice), []).append(endpoint_slice)
-    transitions = _transition_times(observed)
+    service = observed.service
+    transitions = membership.transition_times(service, observed.pods)
+    unused: list[EndpointSlice] = []
+    new: list[tuple[Group, Endpoints]] = []
     for group in sorted(desired.keys() | existing.keys()):
-        yield from _sync_group(
-            observed.service, group, desired.get(group), existing.get(group, []), transitions
-        )
-    if ORPHAN not in observed.service.metadata.finalizers:
+        for endpoint_slice, endpoints in _distribute(desired.get(group), existing.get(group, [])):
+            if endpoint_slice is None:
+                new.append((group, endpoints))
+            elif endpoints or (desired.get(group) == {} and endpoint_slice is existing[group][0]):
+                yield from _update_slice(service, endpoint_slice, group, endpoints, transitions)
+            else:
+                unused.append(endpoint_slice)
+    for group, endpoints in new:
+        if spare := next((each for each in unused if each.address_type == group[0]), None):
+            unused.remove(spare)
+            yield from _update_slice(service, spare, group, endpoints, transitions)
+        elif service.metadata.deletion_timestamp is None:  # or the GC would delete a new slice
+            tree = _slice(service, group, endpoints)
+            if since := membership.trigger_time({}, _serving(endpoints), transitions):
+                tree["metadata"]["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
+            yield Create(EndpointSlice, tree)
+    yield from map(Delete, unused)
+    if ORPHAN not in service.metadata.finalizers:
         # those of an earlier Service with this name would not be deleted with this one
-        yield from (Delete(each) for each in slices if not controls(observed.service, each))
-
-
-def _transition_times(observed: Observed) -> dict[str, datetime]:
-    """Return each pod's last readiness transition by uid, but not before the Service's creation."""
-    created = observed.service.metadata.creation_timestamp
-    ready_times = ((pod.metadata.uid, pods.ready_transition_time(pod)) for pod in observed.pods)
-    return {uid: max(at, created or at) for uid, at in ready_times if at is not None}
+        yield from (Delete(each) for each in slices if not controls(service, each))
 
 
 def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
@@ -106,64 +117,41 @@ def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
     return groups
 
 
-def _sync_group(
-    service: Service,
-    group: Group,
-    desired: Mapping[str, Endpoint] | None,
-    existing: list[EndpointSlice],
-    transitions: Mapping[str, datetime],
-) -> Iterator[Action]:
-    """Distribute the endpoints of one group over slices, filling existing slices first."""
-    if desired is None:
-        for endpoint_slice in existing:
-            yield Delete(endpoint_slice)
-        return
-    unassigned = dict(desired)
-    assignments: list[tuple[EndpointSlice, list[Endpoint]]] = []
-    for endpoint_slice in existing:
-        assigned = [
-            unassigned.pop(uid)
-            for uid in map(_uid_of, endpoint_slice.endpoints)
-            if uid in unassigned
-        ]
-        assignments.append((endpoint_slice, assigned))
-    new = list(unassigned.values())
-    for endpoint_slice, assigned in assignments:
-        capacity = ENDPOINTS_MAX - len(assigned)
-        is_touched = tuple(assigned) != endpoint_slice.endpoints
-        if new and (is_touched or capacity > 0):
-            assigned.extend(new[:capacity])
-            del new[:capacity]
-    new_slices = [new[i : i + ENDPOINTS_MAX] for i in range(0, len(new), ENDPOINTS_MAX)]
-    is_first = True
-    for endpoint_slice, assigned in assignments:
-        if not assigned and (desired or not is_first):
-            yield Delete(endpoint_slice)
-            continue
-        is_first = False
-        yield from _update_slice(service, endpoint_slice, tuple(assigned), transitions)
-    if not desired and is_first:
-        new_slices = [[]]
-    if service.metadata.deletion_timestamp is not None:
-        return  # the garbage collector would delete a new slice
-    for endpoints in new_slices:
-        tree = _slice(service, group, endpoints)
-        if since := _trigger_time((), endpoints, transitions):
-            tree["metadata"]["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
-        yield Create(EndpointSlice, tree)
+def _distribute(
+    desired: Mapping[str, Endpoint] | None, existing: list[EndpointSlice]
+) -> Iterator[tuple[EndpointSlice | None, Endpoints]]:
+    """Distribute the endpoints of one group, filling existing slices before new ones (None)."""
+    unassigned = dict(desired or {})
+    kept = [
+        [unassigned.pop(uid) for uid in map(_uid_of, each.endpoints) if uid in unassigned]
+        for each in existing
+    ]
+    new = tuple(unassigned.values())
+    for endpoint_slice, assigned in zip(existing, kept, strict=True):
+        capacity = max(0, ENDPOINTS_MAX - len(assigned))
+        yield endpoint_slice, (*assigned, *new[:capacity])
+        new = new[capacity:]
+    for start in range(0, len(new), ENDPOINTS_MAX):
+        yield None, new[start : start + ENDPOINTS_MAX]
+    if not desired and not existing:
+        yield None, ()
 
 
 def _update_slice(
     service: Service,
     endpoint_slice: EndpointSlice,
-    endpoints: tuple[Endpoint, ...],
+    group: Group,
+    endpoints: Endpoints,
     transitions: Mapping[str, datetime],
 ) -> Iterator[Action]:
     patch: Json = {}
     metadata: Json = {}
+    if group != group_of(endpoint_slice):
+        patch["ports"] = [port_tree(port) for port in group[1]]
     if endpoints != endpoint_slice.endpoints:
         patch["endpoints"] = [tree_of(endpoint) for endpoint in endpoints]
-        since = _trigger_time(endpoint_slice.endpoints, endpoints, transitions)
+        before = _serving(endpoint_slice.endpoints)
+        since = membership.trigger_time(before, _serving(endpoints), transitions)
         if since != endpoint_slice.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME):
             metadata["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
     if labels := labels_patch(endpoint_slice.metadata.labels, _labels(service)):
@@ -174,19 +162,11 @@ def _update_slice(
         yield Patch(endpoint_slice, patch)
 
 
-def _trigger_time(
-    old: Iterable[Endpoint], new: Iterable[Endpoint], transitions: Mapping[str, datetime]
-) -> str | None:
-    """Return the earliest transition among the changed endpoints; None if none changed."""
-    was_serving = {_uid_of(each): each.conditions.serving for each in old}
-    now = {_uid_of(each): each.conditions.serving for each in new}
-    changed = [
-        transitions[uid] for uid in now if uid in transitions and was_serving.get(uid) != now[uid]
-    ]
-    return timestamps.format(min(changed)) if changed else None
+def _serving(endpoints: Endpoints) -> dict[str, bool | None]:
+    return {_uid_of(each): each.conditions.serving for each in endpoints}
 
 
-def _slice(service: Service, group: Group, endpoints: list[Endpoint]) -> Json:
+def _slice(service: Service, group: Group, endpoints: Endpoints) -> Json:
     family, ports = group
     return {
         "metadata": {

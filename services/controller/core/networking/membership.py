@@ -3,10 +3,12 @@
 Source: Kubernetes pkg/controller/endpoint, staging/src/k8s.io/endpointslice (utils.go).
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from datetime import datetime
 from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Container, Pod, Service, ServicePort
+from pybernetes.machinery import timestamps
 
 from .. import pods
 
@@ -73,6 +75,21 @@ def address(pod: Pod, family: str) -> str | None:
 def hostname(service: Service, pod: Pod) -> str:
     """Return the name that the pod has within the Service's domain, if any."""
     return pod.spec.hostname if pod.spec.subdomain == service.metadata.name else ""
+
+
+def transition_times(service: Service, candidates: Iterable[Pod]) -> dict[str, datetime]:
+    """Return each pod's last readiness transition by uid, but not before the Service's creation."""
+    created = service.metadata.creation_timestamp
+    ready_times = ((pod.metadata.uid, pods.ready_transition_time(pod)) for pod in candidates)
+    return {uid: max(at, created or at) for uid, at in ready_times if at is not None}
+
+
+def trigger_time(
+    old: Mapping[str, object], new: Mapping[str, object], transitions: Mapping[str, datetime]
+) -> str | None:
+    """Return the earliest transition of the pods whose readiness differs in `old` and `new`."""
+    changed = [transitions[uid] for uid in new if uid in transitions and old.get(uid) != new[uid]]
+    return timestamps.format(min(changed)) if changed else None
 
 
 def _number(port: ServicePort, pod: Pod) -> int | None:

@@ -123,9 +123,9 @@ def test_endpoints_are_truncated_while_a_service_has_too_many(start, monkeypatch
     cluster.put(Service, "web", spec=SPEC | {"selector": WEB})
     found = cluster.get(Endpoints, "web")
     assert (len(found.subsets[0].addresses), found.subsets[0].not_ready_addresses) == (1, ())
-    assert found.metadata.annotations == {endpoints_core.OVER_CAPACITY: "truncated"}
+    assert found.metadata.annotations[endpoints_core.OVER_CAPACITY] == "truncated"
     cluster.delete(Pod, "a", gracePeriodSeconds=0)
-    assert cluster.get(Endpoints, "web").metadata.annotations == {}
+    assert endpoints_core.OVER_CAPACITY not in cluster.get(Endpoints, "web").metadata.annotations
 
 
 def test_a_headless_service_passes_on_its_labels_and_resolves_named_ports(start):

@@ -97,8 +97,19 @@ def test_endpoint_change_updates_only_one_slice() -> None:
 
 def test_removing_the_last_pod_leaves_a_placeholder_slice() -> None:
     existing = stored(slices_of(service(), [pod(1)], []))
-    result = slices_of(service(), [], existing)
-    assert sorted(type(act).__name__ for act in result) == ["Create", "Delete"]
+    assert slices_of(service(), [], existing) == [
+        Patch(existing[0], {"ports": [], "endpoints": []})
+    ]
+
+
+def test_slice_is_reused_when_its_ports_change() -> None:
+    existing = stored(slices_of(service(), [pod(1, port=7), pod(2, port=8)], []))
+    patch, delete = slices_of(service(ports=[{"port": 9}]), [pod(1), pod(2)], existing)
+    assert (patch.obj, delete) == (existing[0], Delete(existing[1]))
+    assert ([each["port"] for each in patch.tree["ports"]], len(patch.tree["endpoints"])) == (
+        [9],
+        2,
+    )
 
 
 def test_publish_not_ready_addresses_marks_endpoints_ready() -> None:
@@ -124,6 +135,27 @@ def test_endpoints_separate_ready_and_not_ready_addresses() -> None:
     assert isinstance(delete, Delete)
 
 
+def test_endpoints_group_ports_by_their_addresses_but_accept_another_grouping() -> None:
+    svc = service(ports=[{"name": "a", "port": 1}, {"name": "b", "port": 2, "targetPort": "web"}])
+    pods = (pod(1, port=7), pod(2, port=8))
+    (create,) = endpoints.reconcile(endpoints.Observed(svc, None, pods))
+    both, first, second = create.tree["subsets"]
+    summary = [(len(each["addresses"]), *each["ports"]) for each in (both, first, second)]
+    assert [(count, port["port"]) for count, port in summary] == [(2, 1), (1, 7), (1, 8)]
+    by_address = [each | {"ports": both["ports"] + each["ports"]} for each in (first, second)]
+    existing = msgspec.convert(create.tree | {"subsets": by_address}, Endpoints)
+    assert list(endpoints.reconcile(endpoints.Observed(svc, existing, pods))) == []
+
+
+def test_each_subset_of_truncated_endpoints_keeps_its_share() -> None:
+    pods = [pod(i, port=7 if i < 1200 else 8, ready=i < 1600) for i in range(1610)]
+    (create,) = endpoints.reconcile(endpoints.Observed(service(), None, tuple(pods)))
+    subsets = msgspec.convert(create.tree, Endpoints).subsets
+    sizes = [(len(each.addresses), len(each.not_ready_addresses)) for each in subsets]
+    assert sizes == [(750, 0), (250, 0)]
+    assert create.tree["metadata"]["annotations"] == {endpoints.OVER_CAPACITY: "truncated"}
+
+
 def pod_changed_at(number: int, changed_at: str, *, ready: bool = True) -> Pod:
     """A pod whose Ready condition last changed at `changed_at`."""
     (condition,) = pod(number, ready=ready).status.conditions
@@ -146,6 +178,18 @@ def test_last_change_trigger_time_is_the_earliest_pod_transition() -> None:
     terminating = replace(old, metadata=pod(1, terminating=True).metadata)
     (change,) = slices_of(service(), [terminating], existing)
     assert change.tree["metadata"]["annotations"] == {key: None}
+
+
+def test_endpoints_have_the_time_of_the_change_that_triggered_them() -> None:
+    created = datetime.fromisoformat("2026-01-01T02:00:00Z")
+    svc = replace(service(), metadata=replace(service().metadata, creation_timestamp=created))
+    old, new = pod_changed_at(1, "2026-01-01T01:00:00Z"), pod_changed_at(2, "2026-01-01T03:00:00Z")
+    (create,) = endpoints.reconcile(endpoints.Observed(svc, None, (old,)))
+    existing = msgspec.convert(create.tree, Endpoints)
+    assert existing.metadata.annotations == {LAST_CHANGE_TRIGGER_TIME: "2026-01-01T02:00:00Z"}
+    for pods, since in (((old, new), "2026-01-01T03:00:00Z"), ((), None)):
+        (patch,) = endpoints.reconcile(endpoints.Observed(svc, existing, pods))
+        assert patch.tree["metadata"] == {"annotations": {LAST_CHANGE_TRIGGER_TIME: since}}
 
 
 def test_headless_service_lists_no_pod_that_lacks_all_of_its_named_ports() -> None:
