@@ -44,6 +44,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     owner = observed.owner
     owned = yield from _claim_pods(owner, observed.pods)
     if owner.metadata.deletion_timestamp is not None:
+        # Differs: Kubernetes recreates the ControllerRevision that the garbage collector deletes
         template, status = owner.spec.template, owner.status
         current = Version(status.current_revision, template)
         update = Version(status.update_revision, template)
@@ -120,7 +121,9 @@ def _update_revision(
         if matching is not history.in_order(revisions)[-1]:
             yield Patch(matching, {"revision": history.next_number(revisions)}, is_versioned=False)
         return Version(matching.metadata.name, template)
-    if observed.colliding_revision is not None:
+    if (colliding := observed.colliding_revision) is not None:
+        if history.find([colliding], template):  # of an earlier set with this name
+            return Version(colliding.metadata.name, template)
         count = (owner.status.collision_count or 0) + 1
         yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
         return None

@@ -11,7 +11,7 @@ from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.machinery.resource import Json
 
 from ..actions import Create, Object, Patch, RecordEvent, WriteEvents, tree_of
-from ..ownership import controller_reference
+from ..ownership import controller_reference, controls
 from .statefulset_identity import claim_name, desired_ordinals, pod_name
 
 Claims = Mapping[str, PersistentVolumeClaim]
@@ -45,14 +45,15 @@ def are_terminating(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
 
 
 def sync_owners(
-    owner: StatefulSet, ordinal: int, pod: Pod, existing: Claims
+    owner: StatefulSet, ordinal: int, pod: Pod | None, existing: Claims
 ) -> Iterator[Patch | RecordEvent]:
     """Set the ownerReferences of a pod's PVCs according to the retention policy.
 
     A PVC with another controller, or with a stale reference to an earlier set or pod, is left
-    alone.
+    alone. `pod` is None if it was just created.
     """
     desired_owner = _desired_owner(owner, ordinal, pod)
+    uids = {each.metadata.uid for each in (owner, pod) if each}
     for name in names(owner, ordinal):
         if name not in existing:
             continue
@@ -62,13 +63,13 @@ def sync_owners(
             ref
             for ref in refs
             if _refers_to(ref, StatefulSet, owner.metadata.name)
-            or _refers_to(ref, Pod, pod.metadata.name)
+            or _refers_to(ref, Pod, pod_name(owner, ordinal))
         ]
         others = [ref for ref in refs if ref not in managed]
-        if not {ref.uid for ref in managed} <= {owner.metadata.uid, pod.metadata.uid}:
+        if not {ref.uid for ref in managed} <= uids:
             continue
         has_conflict = desired_owner is not None and any(ref.controller for ref in others)
-        if has_conflict and (managed or pod.status.phase in ("", "Pending")):
+        if has_conflict and (managed or not pod or pod.status.phase in ("", "Pending")):
             yield _conflict(owner, name)
         new_owner = None if has_conflict else desired_owner
         if _is_owned_by(new_owner, managed):
@@ -79,7 +80,15 @@ def sync_owners(
         yield Patch(pvc, {"metadata": {"ownerReferences": trees or None}})
 
 
-def _desired_owner(owner: StatefulSet, ordinal: int, pod: Pod) -> Object | None:
+def are_to_be_released(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
+    """Whether the set still owns an ordinal's PVCs, although `whenDeleted` retains them."""
+    policy = owner.spec.persistent_volume_claim_retention_policy
+    return (policy is None or policy.when_deleted != "Delete") and any(
+        controls(owner, existing[name]) for name in names(owner, ordinal) if name in existing
+    )
+
+
+def _desired_owner(owner: StatefulSet, ordinal: int, pod: Pod | None) -> Object | None:
     """Return the object that should own a pod's PVCs; None if they are retained."""
     policy = owner.spec.persistent_volume_claim_retention_policy
     if policy is None:
@@ -114,22 +123,14 @@ def _refers_to(ref: OwnerReference, kind: type[Object], name: str) -> bool:
 
 
 def _create_claim(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) -> Create:
-    """Return the action that creates a PVC.
-
-    Differs: Kubernetes adds the ownerReference later, so a PVC may outlive a set that is deleted
-    early.
-    """
     name = claim_name(owner, template.metadata.name, ordinal)
     selector = owner.spec.selector.match_labels if owner.spec.selector else {}
-    policy = owner.spec.persistent_volume_claim_retention_policy
     metadata: Json = {
         "name": name,
         "namespace": owner.metadata.namespace,
         "labels": {**template.metadata.labels, **selector},
         "annotations": dict(template.metadata.annotations),
     }
-    if policy is not None and policy.when_deleted == "Delete":
-        metadata["ownerReferences"] = [controller_reference(owner)]
     pod, where = pod_name(owner, ordinal), f"in StatefulSet {owner.metadata.name}"
     events = WriteEvents(
         owner,

@@ -69,6 +69,9 @@ class Replicas:
 
 def next_steps(replicas: Replicas, rollback: State) -> Iterator[Action]:
     """Yield the actions that podManagementPolicy allows now; later reconciles do the rest."""
+    if releases := [*_release_claims(replicas)]:
+        yield from releases
+        return
     broken = [*_broken(replicas, rollback)]
     if replicas.owner.spec.pod_management_policy != "Parallel":
         yield from _ordered_steps(replicas, broken)
@@ -76,6 +79,16 @@ def next_steps(replicas: Replicas, rollback: State) -> Iterator[Action]:
         yield from _delete_pods(replicas, broken)
     else:
         yield from _parallel_steps(replicas)
+
+
+def _release_claims(replicas: Replicas) -> Iterator[Action]:
+    """Apply a change to `whenDeleted: Retain`.
+
+    Differs: Kubernetes waits for the pods to be ready, so deleting the set can still delete PVCs.
+    """
+    for ordinal, pod in replicas.pods.items():
+        if claims.are_to_be_released(replicas.owner, ordinal, replicas.claims):
+            yield from claims.sync_owners(replicas.owner, ordinal, pod, replicas.claims)
 
 
 def _broken(replicas: Replicas, state: State) -> Iterator[int]:
@@ -111,11 +124,13 @@ def _ordered_steps(replicas: Replicas, broken: Container[int]) -> Iterator[Actio
         if ordinal in broken:  # only in its turn: until it can be replaced, it may recover
             yield from _delete_pods(replicas, [ordinal])
             return
-        yield from _sync_identity(replicas, ordinal)
         if not replicas.is_available(ordinal):
+            if _is_pending(pod):
+                yield from _sync_claims(replicas, [ordinal])
             return
+        yield from _sync_identity(replicas, ordinal)
     surplus = replicas.surplus
-    yield from _sync_surplus_claims(replicas, surplus)
+    yield from _sync_claims(replicas, surplus)
     if not surplus:
         yield from _delete_pods(replicas, outdated(replicas))
         return
@@ -135,7 +150,7 @@ def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
     for ordinal in existing:
         if ordinal not in terminal:
             yield from _sync_identity(replicas, ordinal)
-    yield from _sync_surplus_claims(replicas, replicas.surplus)
+    yield from _sync_claims(replicas, replicas.surplus)
     yield from _delete_pods(replicas, [*replicas.surplus, *outdated(replicas)])
 
 
@@ -204,35 +219,29 @@ def version_for(replicas: Replicas, ordinal: int) -> Version:
 
 
 def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
-    """Create pods, their PVCs first; pods whose PVCs already exist do not wait."""
+    """Create the pods whose PVCs exist, and the PVCs of the others."""
     owner = replicas.owner
-    ready: list[Create] = []
+    ready: dict[int, Create] = {}
     claim_creates: list[Create] = []
-    others: list[Create] = []
     for ordinal in ordinals:
         if ordinal in replicas.taken or claims.are_terminating(owner, ordinal, replicas.claims):
             continue
-        create = Create(
+        if needed := claims.create_missing(owner, ordinal, replicas.claims):
+            claim_creates += needed
+            continue
+        ready[ordinal] = Create(
             Pod,
             new_pod(owner, ordinal, version_for(replicas, ordinal)),
             _pod_events(owner, "Create", pod_name(owner, ordinal)),
         )
-        needed = claims.create_missing(owner, ordinal, replicas.claims)
-        claim_creates += needed
-        (others if needed else ready).append(create)
-    for batch in (ready, claim_creates, others):
-        if batch:
-            yield Batch(tuple(batch))
+    yield from (Batch(tuple(batch)) for batch in (ready.values(), claim_creates) if batch)
+    yield from _sync_claims(replicas, ready)
 
 
 def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
     """Sync a pod's identity labels and PVCs."""
     owner, pod = replicas.owner, replicas.pods[ordinal]
-    if is_terminating(pod):
-        return
-    if pod.status.phase in ("", "Pending"):
-        yield from claims.create_missing(owner, ordinal, replicas.claims)
-    yield from claims.sync_owners(owner, ordinal, pod, replicas.claims)
+    yield from _sync_claims(replicas, [ordinal])
     identity_labels = labels(owner, ordinal)
     if not identity_labels.items() <= pod.metadata.labels.items():
         events = _pod_events(owner, "Update", pod.metadata.name)
@@ -241,12 +250,18 @@ def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
         )
 
 
-def _sync_surplus_claims(replicas: Replicas, surplus: Iterable[int]) -> Iterator[Action]:
-    """Update the PVC ownerReferences of surplus pods, for the whenScaled policy."""
-    for ordinal in surplus:
-        yield from claims.sync_owners(
-            replicas.owner, ordinal, replicas.pods[ordinal], replicas.claims
-        )
+def _sync_claims(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
+    """Create the missing PVCs of desired, pending pods, and apply the retention policy."""
+    owner = replicas.owner
+    for ordinal in ordinals:
+        pod = replicas.pods.get(ordinal)
+        if pod and _is_pending(pod) and ordinal in desired_ordinals(owner):
+            yield from claims.create_missing(owner, ordinal, replicas.claims)
+        yield from claims.sync_owners(owner, ordinal, pod, replicas.claims)
+
+
+def _is_pending(pod: Pod) -> bool:
+    return pod.status.phase in ("", "Pending")
 
 
 def _delete_terminal(replicas: Replicas, terminal: Iterable[int]) -> Iterator[Action]:

@@ -9,6 +9,7 @@ from pybernetes.client.workqueue import WorkQueue
 
 from ...caches import Caches, candidates, owners_of, selector_key
 from ...config import Config
+from ...core.actions import Object
 from ...core.workloads import history, statefulset, statefulset_claims
 from ...core.workloads.statefulset_identity import desired_ordinals, ordinal_of, pod_name
 from ..parts import ControllerContext, Loop
@@ -63,7 +64,7 @@ def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
                 for owner in owners_of(sets, child):
                     queue.add(key_of(owner))
 
-    def name_freed(old: Pod | None, new: Pod | None) -> None:
+    def name_freed(old: Object | None, new: Object | None) -> None:
         if old is not None and new is None:
             enqueue(old.metadata.namespace, old.metadata.name.rpartition("-")[0])
 
@@ -77,9 +78,9 @@ def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
             queue.add((namespace, name))
 
     sets.add_handler(set_changed)
-    caches.revisions.add_handler(child_changed)
     caches.of(PersistentVolumeClaim).add_handler(claim_changed)
     for handler in (child_changed, name_freed):
+        caches.revisions.add_handler(handler)
         caches.pods.add_handler(handler)
 
 

@@ -367,12 +367,53 @@ def test_old_revisions_are_deleted_unless_a_pod_uses_them() -> None:
 
 
 def test_revision_name_collision_increments_collision_count() -> None:
-    inputs = observed(
-        db("v3"), colliding_revision=revision("v3", 1, ownerReferences=[], uid="other")
-    )
+    inputs = observed(db("v3"), colliding_revision=revision("v4", 1, ownerReferences=[]))
     (write,) = statefulset.reconcile(inputs)
     assert isinstance(write, Patch)
     assert write.tree == {"status": {"collisionCount": 1}}
+
+
+def test_equal_revision_of_an_earlier_set_is_used_without_a_collision() -> None:
+    earlier = revision("v3", 1, ownerReferences=[{**OWNED[0], "uid": "earlier"}])
+    status = reported(db("v3"), colliding_revision=earlier)
+    assert (status["updateRevision"], "collisionCount" in status) == (earlier.metadata.name, False)
+
+
+def with_claim(policy: str, *owners: Any, **spec: Any) -> tuple[StatefulSet, dict[str, Any]]:
+    """Return a set with two replicas, and the PVC of the second."""
+    retention = {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": policy}}
+    owner = db(
+        replicas=2, volumeClaimTemplates=[{"metadata": {"name": "data"}}], **retention, **spec
+    )
+    pvc = msgspec.convert({"metadata": {"ownerReferences": owners}}, PersistentVolumeClaim)
+    return owner, {"data-db-1": pvc}
+
+
+def claim_owners(owner: StatefulSet, claims: dict[str, Any], *pods: Pod) -> list[list[str]]:
+    return [
+        [ref["kind"] for ref in action.tree["metadata"]["ownerReferences"] or ()]
+        for action in single_actions(observed(owner, *pods, claims=claims))
+        if isinstance(action, Patch) and isinstance(action.obj, PersistentVolumeClaim)
+    ]
+
+
+def test_pvc_gets_its_owner_with_a_new_pending_or_available_pod() -> None:
+    owner, claims = with_claim("Delete")
+    assert steps(owner, pod(0)) == ["+data-db-1"]
+    for second in ([], [pod(1, phase="Pending")], [pod(1)]):
+        assert claim_owners(owner, claims, pod(0), *second) == [["StatefulSet"]]
+    assert claim_owners(owner, claims, pod(0), pod(1, ready_for_s=None)) == []
+
+
+def test_retained_pvc_loses_its_owner_although_no_pod_is_ready() -> None:
+    unready = [pod(ordinal, ready_for_s=None) for ordinal in (0, 1)]
+    assert claim_owners(*with_claim("Retain", *OWNED), *unready) == [[]]
+
+
+def test_parallel_scale_up_saves_the_pvc_of_a_pod_that_is_still_terminating() -> None:
+    former = {"apiVersion": "v1", "kind": "Pod", "name": "db-1", "uid": "u1", "controller": True}
+    owner, claims = with_claim("Retain", former, **PARALLEL)
+    assert claim_owners(owner, claims, pod(0), pod(1, is_terminating=True)) == [[]]
 
 
 def test_terminating_statefulset_only_updates_its_status() -> None:

@@ -108,7 +108,6 @@ def test_missing_pvc_is_created_from_its_template() -> None:
             "namespace": "default",
             "labels": {"a": "b", "app": "db"},
             "annotations": {"c": "d"},
-            "ownerReferences": [SET | CONTROLS],
         },
         "spec": {"accessModes": ["ReadWriteOnce"]},
     }
