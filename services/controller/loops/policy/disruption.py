@@ -42,8 +42,8 @@ def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
         selected = _selected(caches.pods, pdb)
         replicas: dict[str, int | str] = {}
         if disruption.needs_scales(pdb):
-            refs = {ref.uid: ref for pod in selected if (ref := controller_of(pod.metadata))}
-            replicas = dict([await scales.of(r, pdb.metadata.namespace) for r in refs.values()])
+            refs = {ref.uid: (ref, pod) for pod in selected if (ref := controller_of(pod.metadata))}
+            replicas = dict([await scales.of(*each) for each in refs.values()])
         return disruption.Observed(pdb, selected, replicas, clock.now())
 
     controller: Controller[ObjectKey, disruption.Observation] = context.controller(

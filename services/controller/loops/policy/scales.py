@@ -4,6 +4,7 @@ Source: Kubernetes pkg/controller/disruption/disruption.go, finders.
 """
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
+from pybernetes.api.core_v1 import Pod
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.machinery import errors
 
@@ -21,16 +22,17 @@ class Scales:
         self._caches = context.caches
         self._discovery = context.discovery
 
-    async def of(self, ref: OwnerReference, namespace: str) -> tuple[str, int | str]:
-        """Return the uid of the workload, and its desired replicas or an error message."""
-        rs = self._caches.replicasets.get(namespace, ref.name)
+    async def of(self, ref: OwnerReference, pod: Pod) -> tuple[str, int | str]:
+        """Return the uid of a pod's workload, and its desired replicas or an error message."""
+        rs = self._caches.replicasets.get(pod.metadata.namespace, ref.name)
         if rs is None or rs.metadata.uid != ref.uid:
-            return ref.uid, await self._from_scale_subresource(ref, namespace)
+            return ref.uid, await self._from_scale_subresource(ref, pod)
         deployments = owners_of(self._caches.deployments, rs) if controller_of(rs.metadata) else ()
         workload: Deployment | ReplicaSet = next(iter(deployments), rs)
         return workload.metadata.uid, rollout.replicas(workload)
 
-    async def _from_scale_subresource(self, ref: OwnerReference, namespace: str) -> int | str:
+    async def _from_scale_subresource(self, ref: OwnerReference, pod: Pod) -> int | str:
+        namespace = pod.metadata.namespace
         resource = await self._discovery.of_version(ref.api_version, ref.kind)
         if resource is None:
             return f'no matches for kind "{ref.kind}" in version "{ref.api_version}"'
@@ -45,5 +47,5 @@ class Scales:
         except errors.ApiError as error:  # the budget must not stay open on old counts
             return error.message
         if scale["metadata"].get("uid") != ref.uid:
-            return f"{ref.kind} {ref.name}, the controller of selected pods, was not found"
+            return f'found no controllers for pod "{pod.metadata.name}"'
         return int(scale.get("spec", {}).get("replicas", 0))

@@ -52,7 +52,7 @@ def test_a_pdb_follows_its_pods_and_the_replicas_of_their_deployment(start):
     [
         (ReplicaSet, False, 3),
         (StatefulSet, False, 3),
-        (ReplicaSet, True, "was not found"),
+        (ReplicaSet, True, 'found no controllers for pod "web"'),
         (DaemonSet, False, "does not implement the scale subresource"),
         (Widget, False, 'no matches for kind "Widget"'),
     ],
