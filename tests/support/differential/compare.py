@@ -46,12 +46,13 @@ class Comparison:
 
         Controllers race with each other and with steps that do not wait, so Kubernetes itself has
         several outcomes. A difference counts if Kubernetes reaches none of ours in several
-        attempts, one of which lets the controllers win every race with a step.
+        attempts, one of which lets the controllers win every race with a step, and if it agrees
+        with itself on a field that differs.
         """
         first = await self.play(history)
         if not first.differences:
             return True, first
-        patient = [replace(step, settles=True) for step in history]
+        patient = settled(history)
         slow = await self.play(patient)
         ours, reference = [first], [first, slow]
         for _ in range(ROUNDS):
@@ -60,7 +61,7 @@ class Comparison:
             again = await asyncio.gather(*(self.play(first.history) for _ in range(ATTEMPTS)))
             ours += again
             reference += again
-        is_race = _overlap(ours, reference)
+        is_race = _overlap(ours, reference) or _is_chance(first, ours)
         if is_race and slow.differences and patient != history:  # later steps are still untested
             return await self.check(patient)
         return is_race, first
@@ -94,6 +95,11 @@ class Comparison:
             for task in nodes:
                 task.cancel()
         return outcome
+
+
+def settled(history: History) -> History:
+    """Return the history in which no step races with a controller."""
+    return [replace(step, settles=True) for step in history]
 
 
 async def _play(history: History, players: list[Player]) -> Outcome:
@@ -145,6 +151,14 @@ def _overlap(ours: list[Outcome], reference: list[Outcome]) -> bool:
     """Steps that were played at once have no entry `step`, but they do when played slowly."""
     pairs = ((a.ours, b.reference.get(len(a.history), {})) for a in ours for b in reference)
     return any(a == {k: v for k, v in b.items() if k != "step" or k in a} for a, b in pairs)
+
+
+def _is_chance(first: Outcome, attempts: list[Outcome]) -> bool:
+    """Whether Kubernetes' own attempts disagree on every field that differs."""
+    length = len(first.history)
+    states = [each.reference[length] for each in attempts if length in each.reference]
+    varying = {key for state in states for key in differences(states[0], state)}
+    return first.differences.keys() <= varying
 
 
 def _without(history: History, indexes: set[int]) -> History:

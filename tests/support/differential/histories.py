@@ -68,7 +68,10 @@ class Draw:
         return Step("create", "Pod", name, template)
 
     def new_image(self, kind: str, name: str) -> Step:
-        return edit(kind, name, {"template": pod_template("x", self.one(*IMAGES))})
+        """The new template may differ from an earlier one only in a quantity's notation."""
+        memory = self.one("1Gi", "1Gi", "1073741824")
+        image = self.one(*IMAGES[: 2 if memory != "1Gi" else None])
+        return edit(kind, name, {"template": pod_template("x", image, memory=memory)})
 
     def pod_accidents(self) -> list[Operation]:
         def relabel() -> Step:
@@ -114,14 +117,12 @@ def garbage(draw: Draw) -> Theme:
     """Owner references that are copied, dangling, cyclic, or across scopes."""
     objects = [*(("ConfigMap", name) for name in "abcd"), ("StorageClass", "$-e")]
 
-    def owners(of_kind: str = "ConfigMap", mistakes: int = 1) -> Json:
-        """An owner that cannot be looked up is the only one; see docs/differences.md."""
-        refs, count = [], draw.one(0, 1, 1, 1, 2 if of_kind == "ConfigMap" else 1)
-        for kind, name in draw.rng.sample(objects, count):
+    def owners(mistakes: int = 1) -> Json:
+        refs = []
+        for kind, name in draw.rng.sample(objects, draw.one(0, 1, 1, 1, 2)):
             ref: Json = {"apiVersion": RESOURCES[kind][0], "kind": kind, "name": name}
             ref |= {"uid": f"uid:{kind}/{name}", "blockOwnerDeletion": draw.one(True, True, False)}
-            mistake = draw.field(name=("z",), kind=("Secret",), uid=("uid:z",))
-            mistake = draw.one(mistake, mistake, {"kind": "Unknown"}) if count == 1 else mistake
+            mistake = draw.field(name=("z",), kind=("Secret", "Unknown"), uid=("uid:z",))
             refs.append(ref | draw.one({}, {}, *[mistake] * mistakes))
         return {"ownerReferences": refs}
 
@@ -132,11 +133,11 @@ def garbage(draw: Draw) -> Theme:
     def set_owners() -> Step:
         kind, name = draw.one(*objects)
         # Kubernetes does not look at a changed reference again if its UID stays the same
-        return Step("patch", kind, name, {"metadata": owners(kind, mistakes=0)})
+        return Step("patch", kind, name, {"metadata": owners(mistakes=0)})
 
     return [replace(create(k, name, {}), settles=k != "ConfigMap") for k, name in objects], [
         *[set_owners] * 5,
-        lambda: create(*(each := draw.one(*objects)), metadata=owners(each[0])),
+        lambda: create(*draw.one(*objects), metadata=owners()),
         lambda: create("ConfigMap", draw.one("f", "g"), owners()),
         lambda: create("ConfigMap", "copy", owners(), ELSEWHERE),
         *[lambda: draw.delete(*draw.one(*objects))] * 2,
@@ -216,13 +217,15 @@ def statefulsets(draw: Draw) -> Theme:
     def partition(number: int) -> Json:
         return {"type": "RollingUpdate", "rollingUpdate": {"partition": number}}
 
-    retention = ("Retain", "Delete")
     fields = {
         "replicas": (0, 1, 2, 3),
         "updateStrategy": ({"type": "OnDelete", "rollingUpdate": None}, *map(partition, (0, 1, 9))),
         "ordinals": ({"start": 0}, {"start": 1}, {"start": 5}),
+        # never back to `whenDeleted: Retain`, which ours applies earlier; see docs/differences.md
         "persistentVolumeClaimRetentionPolicy": tuple(
-            {"whenDeleted": a, "whenScaled": b} for a in retention for b in retention
+            {"whenScaled": each} | deleted
+            for each in ("Retain", "Delete")
+            for deleted in ({}, {"whenDeleted": "Delete"})
         ),
     }
     claim = {"metadata": {"name": "data"}, **_claim(draw, "data").body}
@@ -258,9 +261,11 @@ def daemonsets(draw: Draw) -> Theme:
         return draw.workload("DaemonSet", "web", spec, nodeSelector={"pool": "$"})
 
     def change_node() -> Step:
-        taints = [{"key": "busy", "effect": draw.one("NoSchedule", "NoExecute")}]
+        known = f"node.kubernetes.io/{draw.one('unschedulable', 'disk-pressure', 'not-ready')}"
+        effect = draw.one("NoSchedule", "NoExecute", "PreferNoSchedule")
+        taints = [{"key": draw.one("busy", known), "effect": effect}]
         change = draw.field(
-            spec=({"taints": taints}, {"taints": []}, {"unschedulable": True}),
+            spec=(*[{"taints": taints}] * 2, {"taints": []}, {"unschedulable": True}),
             metadata=({"labels": {"pool": None}}, {"labels": {"pool": "$"}}),
         )
         return Step("patch", "Node", draw.one(*NODES), change)

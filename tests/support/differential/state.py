@@ -19,6 +19,7 @@ _VARIABLE = re.compile(
     r"|(?P<ip>10\.\d+\.\d+\.\d+)"
     rf"|(?P<hash>\b{_LETTERS}{{6,10}}\b)"
     rf"|(?<=-)(?P<random>{_LETTERS}{{5}}\b)"
+    r'|(?<=no controllers for pod \\")(?P<any>[^\\]+)'
 )
 _IGNORED = frozenset(
     {
@@ -27,7 +28,7 @@ _IGNORED = frozenset(
         "deployment.kubernetes.io/max-replicas",  # Kubernetes refreshes it only when it scales
     }
 )
-_UNORDERED = frozenset({"endpoints", "ports"})
+_UNORDERED = frozenset({"endpoints", "ports", "subsets", "addresses", "notReadyAddresses"})
 _ROLLING_OUT = ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated")
 """Which of these a Deployment reports depends on how its ReplicaSets' events were batched."""
 
@@ -36,12 +37,14 @@ State = dict[str, list[Json]]
 
 
 def learn_hashes(obj: Json, images: dict[str, str]) -> None:
-    """Record which image a template's hash stands for: our hashes are not Kubernetes'."""
+    """Record the image and memory that a hash stands for: our hashes are not Kubernetes'."""
     labels = obj["metadata"].get("labels", {})
     if obj["kind"] in ("ReplicaSet", "ControllerRevision"):
         template = (obj.get("data") or obj)["spec"]["template"]
         for label in labels.keys() & HASH_LABELS:
-            images[labels[label]] = template["spec"]["containers"][0]["image"]
+            container = template["spec"]["containers"][0]
+            memory = container["resources"]["requests"]["memory"]
+            images[labels[label]] = f"{container['image']} {memory}"
 
 
 def describe(
@@ -60,13 +63,11 @@ def describe(
         observed = obj.get("status", {}).get("observedGeneration")
         if observed and obj["kind"] != "Pod":
             described["isObserved"] = observed == obj["metadata"]["generation"]
-        return _without_known_differences(described, "Pod" in kinds)
+        return _without_known_differences(described)
 
-    kinds = {obj["kind"] for obj in objects.values()}
     ending = {obj["kind"] for obj in objects.values() if "deletionTimestamp" in obj["metadata"]}
-    return {
-        uid: comparable(obj) for uid, obj in objects.items() if _is_compared(obj, kinds, ending)
-    }
+    left_out = "ControllerRevision" if "StatefulSet" in ending else ""  # see docs/differences.md
+    return {uid: comparable(obj) for uid, obj in objects.items() if obj["kind"] != left_out}
 
 
 def state_of(described: Iterable[Json]) -> State:
@@ -94,17 +95,7 @@ def differences(ours: State, reference: State) -> dict[str, str]:
     return found
 
 
-def _is_compared(obj: Json, kinds: set[str], ending: set[str]) -> bool:
-    """Leave out what docs/differences.md lists; `ending` has the kinds of terminating objects."""
-    is_orphan = "Service" not in kinds and "ownerReferences" not in obj["metadata"]
-    if obj["kind"] == "EndpointSlice" and is_orphan:
-        return False
-    if obj["kind"] == "EndpointSlice" and not obj.get("endpoints"):
-        return "Namespace" not in ending
-    return obj["kind"] != "ControllerRevision" or "StatefulSet" not in ending
-
-
-def _without_known_differences(obj: Json, has_pods: bool) -> Json:
+def _without_known_differences(obj: Json) -> Json:
     """Remove what docs/differences.md and docs/versions.md list, and one race."""
     status = obj.get("status", {})
     if obj["kind"] == "Job" and obj["spec"].get("suspend"):
@@ -113,24 +104,11 @@ def _without_known_differences(obj: Json, has_pods: bool) -> Json:
         status.pop("failed", None)  # a race decides whether pods end before they are released
         status.pop("failedIndexes", None)
         status.pop("conditions", None)
-    if obj["kind"] == "Endpoints":
-        obj["subsets"] = sorted(_flattened(obj.get("subsets", ())), key=canonical)
     if obj["kind"] == "StatefulSet" and "deletionTimestamp" in obj["metadata"]:
         obj["status"] = {key: status.get(key) for key in ("replicas", "readyReplicas")}
-    if obj["kind"] == "Deployment":
-        status.get("conditions", {}).get("Progressing", {}).pop("message", None)
     if obj["kind"] == "HorizontalPodAutoscaler":
         obj.pop("status", None)  # neither cluster has metrics
-    if obj["kind"] == "Namespace" and has_pods:
-        status.pop("conditions", None)
     return obj
-
-
-def _flattened(subsets: Iterable[Json]) -> Iterable[list[Any]]:
-    for subset in subsets:
-        for readiness in ("addresses", "notReadyAddresses"):
-            for address in subset.get(readiness, ()):
-                yield from ([readiness, address, port] for port in subset.get("ports", [None]))
 
 
 def canonical(value: Any) -> bytes:
@@ -157,6 +135,6 @@ def _tidy(value: Any, key: str = "") -> Any:
     if not isinstance(value, dict):
         return value
     if value.get("reason") in _ROLLING_OUT:
-        value = {**value, "reason": "<rolling out>"}
+        value = {**value, "reason": "<rolling out>", "message": None}
     members = ((name, _tidy(each, name)) for name, each in value.items() if name not in _IGNORED)
     return {name: member for name, member in members if member not in (None, {}, [])}

@@ -79,13 +79,15 @@ def path_of(kind: str, namespace: str = "", name: str = "") -> str:
     return f"{root}{scope}/{plural}/{name}".rstrip("/")
 
 
-def pod_template(app: str, image: str = "app:1", node: str = "", **spec: Any) -> Json:
+def pod_template(
+    app: str, image: str = "app:1", node: str = "", memory: str = "1Gi", **spec: Any
+) -> Json:
     """Return a pod template. The image `broken` never gets ready, and `pending` no node."""
     container = {
         "name": "main",
         "image": image,
         "ports": [{"name": "http", "containerPort": 8000 + len(image)}],
-        "resources": {"requests": {"cpu": "100m"}},
+        "resources": {"requests": {"cpu": "100m", "memory": memory}},
     }
     annotations = {COST: str(sum(image.encode())), **({"node": node} if node else {})}
     return {
