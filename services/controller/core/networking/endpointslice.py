@@ -94,6 +94,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if ORPHAN not in service.metadata.finalizers:
         # those of an earlier Service with this name would not be deleted with this one
         yield from (Delete(each) for each in slices if not controls(service, each))
+    if hints.is_automatic(service):
+        for group, by_uid in desired.items():
+            old = (each for part in existing.get(group, ()) for each in part.endpoints)
+            yield from hints.report(service, group[0], old, by_uid.values(), observed.zone_shares)
 
 
 def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:

@@ -1,12 +1,12 @@
 """Topology hints of endpoints, from `spec.trafficDistribution` or the topology mode annotation.
 
 Source: Kubernetes staging/src/k8s.io/endpointslice (trafficdist, topologycache).
-Differs: no Event reports whether the annotation has led to hints.
+Differs: removing the annotation records no Event, because nothing remembers that it was there.
 """
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -14,6 +14,8 @@ from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointHints, ForNode, ForZone
 from pybernetes.machinery import quantity, well_known
 from pybernetes.machinery.conditions import is_ready
+
+from ..actions import RecordEvent
 
 MODE_ANNOTATIONS = (
     well_known.TOPOLOGY_HINTS,
@@ -61,7 +63,7 @@ def hinted(
     ready = {uid: each for uid, each in sorted(endpoints.items()) if each.conditions.ready}
     zones = {uid: each.zone or "" for uid, each in ready.items()}
     if is_auto:
-        zones = _balanced(zones, shares)
+        zones = {} if _obstacle(zones.values(), shares) else _balanced(zones, shares)
     with_hints = {}
     for uid, zone in zones.items():
         node = ready[uid].node_name if distribution == "PreferSameNode" and not is_auto else None
@@ -74,20 +76,49 @@ def hinted(
     return with_hints
 
 
+def report(
+    service: Service,
+    family: str,
+    old: Iterable[Endpoint],
+    new: Iterable[Endpoint],
+    shares: Mapping[str, float],
+) -> Iterator[RecordEvent]:
+    """Record that the annotation has led to hints, or why it has not."""
+    where = f", addressType: {family}"
+    if obstacle := _obstacle([each.zone or "" for each in new if each.conditions.ready], shares):
+        yield RecordEvent(service, "Warning", "TopologyAwareHintsDisabled", obstacle + where)
+    elif not any(each.hints for each in old):
+        text = f"Topology Aware Hints has been enabled{where}"
+        yield RecordEvent(service, "Normal", "TopologyAwareHintsEnabled", text)
+
+
+def _obstacle(zones: Collection[str], shares: Mapping[str, float]) -> str:
+    """Return why ready endpoints in these zones get no hints; empty if they do."""
+    counts = f"({len(zones)} endpoints, {len(shares)} zones)"
+    if len(shares) < 2:
+        return (
+            "Insufficient Node information: "
+            "allocatable CPU or zone not specified on one or more nodes"
+        )
+    if len(zones) < len(shares):
+        return f"Insufficient number of endpoints {counts}"
+    if sum(_minimums(len(zones), shares).values()) > len(zones):
+        return (
+            "Unable to allocate minimum required endpoints to each zone "
+            f"without exceeding overload threshold {counts}"
+        )
+    return "" if all(zones) else "One or more endpoints do not have a zone specified"
+
+
+def _minimums(endpoints: int, shares: Mapping[str, float]) -> dict[str, int]:
+    return {zone: math.ceil(share * endpoints / OVERLOAD_MAX) for zone, share in shares.items()}
+
+
 def _balanced(endpoint_zones: Mapping[str, str], shares: Mapping[str, float]) -> dict[str, str]:
     """Return the zone hint of each endpoint: its own zone, unless another zone has too few
     endpoints.
     """
-    minimums = {
-        zone: math.ceil(share * len(endpoint_zones) / OVERLOAD_MAX)
-        for zone, share in shares.items()
-    }
-    if (
-        len(shares) < 2
-        or not all(endpoint_zones.values())
-        or sum(minimums.values()) > len(endpoint_zones)
-    ):
-        return {}
+    minimums = _minimums(len(endpoint_zones), shares)
     members: dict[str, list[str]] = {zone: [] for zone in shares}
     for uid, zone in endpoint_zones.items():
         members.setdefault(zone, []).append(uid)

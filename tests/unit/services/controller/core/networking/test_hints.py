@@ -10,9 +10,10 @@ from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions
 from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import tree_of
-from pybernetes.services.controller.core.networking.hints import hinted, zone_shares
+from pybernetes.services.controller.core.networking.hints import hinted, report, zone_shares
 
 AUTO = {"metadata": {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}}
+HALVES = {"a": 0.5, "b": 0.5}
 
 
 def endpoints(zones: str, *, ready: bool = True) -> dict[str, Endpoint]:
@@ -57,6 +58,26 @@ def test_auto_hints_are_proportional_to_zone_cpu_unless_overloaded(
     shares = {"a": share_of_a, "b": 1 - share_of_a}
     actual = hinted(msgspec.convert(AUTO, Service), endpoints(zones), shares)
     assert Counter(each.hints.for_zones[0].name for each in actual.values()) == served
+
+
+@pytest.mark.parametrize(
+    ("zones", "shares", "start"),
+    [
+        ("aabb", HALVES, "Topology Aware Hints has been enabled, addressType: IPv4"),
+        ("aabb", {"a": 1.0}, "Insufficient Node information"),
+        ("a", HALVES, "Insufficient number of endpoints (1 endpoints, 2 zones)"),
+        ("aab", HALVES, "Unable to allocate"),
+        ("aab ", HALVES, "One or more endpoints"),
+    ],
+)
+def test_event_says_that_hints_are_new_or_why_there_are_none(
+    zones: str, shares: dict[str, float], start: str
+) -> None:
+    service, new = msgspec.convert(AUTO, Service), endpoints(zones)
+    (event,) = report(service, "IPv4", (), new.values(), shares)
+    assert event.message.startswith(start)
+    old = hinted(service, new, shares).values()
+    assert [*report(service, "IPv4", old, new.values(), shares)] == ([] if old else [event])
 
 
 def test_zone_weights_count_only_ready_worker_nodes() -> None:
