@@ -5,11 +5,12 @@ cluster-scoped objects begin. Nothing is cleaned up between them.
 """
 
 import asyncio
+import signal
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -52,12 +53,28 @@ Handler = Callable[[Json, bool], None]
 class Cluster:
     """Sends requests, and passes each watch event to the handler of its object's prefix."""
 
-    def __init__(self, session: aiohttp.ClientSession) -> None:
+    def __init__(
+        self, session: aiohttp.ClientSession, controllers: subprocess.Popen[bytes]
+    ) -> None:
         self._session = session
+        self._controllers = controllers
+        self._pauses = 0
         self.handlers: dict[str, Handler] = {"probe": self._probe_changed}
         self.caught_up_s = 0.0
         """The controllers have seen the writes before this time. It lags on a busy machine."""
         self._probed = asyncio.Event()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stop the controllers for a moment. To other histories, they only lag."""
+        self._pauses += 1
+        self._controllers.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._pauses -= 1
+            if not self._pauses:
+                self._controllers.send_signal(signal.SIGCONT)
 
     async def request(self, method: str, path: str, body: Any = None) -> tuple[int, Json]:
         media = "application/merge-patch+json" if method == "PATCH" else "application/json"
@@ -118,7 +135,7 @@ async def both(directory: Path) -> AsyncIterator[tuple[Cluster, Cluster]]:
             log = running.enter_context((server.directory / "controller.log").open("ab"))
             process = running.enter_context(subprocess.Popen(command, stdout=log, stderr=log))
             running.callback(process.kill)
-            clusters.append(Cluster(await running.enter_async_context(_session(server))))
+            clusters.append(Cluster(await running.enter_async_context(_session(server)), process))
         tasks = await running.enter_async_context(asyncio.TaskGroup())
         for cluster in clusters:
             for work in (cluster.probe(), *map(cluster.watch, RESOURCES)):

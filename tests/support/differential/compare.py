@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import time
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 
 from .cluster import Cluster
@@ -46,8 +47,8 @@ class Comparison:
 
         Controllers race with each other and with steps that do not wait, so Kubernetes itself has
         several outcomes. A difference counts if Kubernetes reaches none of ours in several
-        attempts, one of which lets the controllers win every race with a step, and if it agrees
-        with itself on a field that differs.
+        attempts, and agrees with itself on a field that differs. In one attempt the controllers
+        win every race with a step, and in some they lose.
         """
         first = await self.play(history)
         if not first.differences:
@@ -58,8 +59,9 @@ class Comparison:
         for _ in range(ROUNDS):
             if _overlap(ours, reference):
                 break
-            again = await asyncio.gather(*(self.play(first.history) for _ in range(ATTEMPTS)))
-            ours += again
+            plays = (self.play(first.history, pauses=not i) for i in range(1 + ATTEMPTS))
+            again = await asyncio.gather(*plays)
+            ours += again[1:]
             reference += again
         is_race = _overlap(ours, reference) or _is_chance(first, ours)
         if is_race and slow.differences and patient != history:  # later steps are still untested
@@ -81,8 +83,8 @@ class Comparison:
             outcomes = await asyncio.gather(*map(self.play, shorter))
             outcome = next((each for each in outcomes if _fields(each) & fields), tried[spare[0]])
 
-    async def play(self, history: History) -> Outcome:
-        """Play a history up to its first difference."""
+    async def play(self, history: History, pauses: bool = False) -> Outcome:
+        """Play a history up to its first difference; `pauses` the controllers in hurried steps."""
         async with self._slots, asyncio.TaskGroup() as tasks:
             prefix = next(self._prefixes)
             players = [Player(cluster, prefix) for cluster in self._clusters]
@@ -91,7 +93,7 @@ class Comparison:
                 await asyncio.gather(
                     *(p.play(Step("create", "Namespace", name, {})) for p in players)
                 )
-            outcome = await _play(history, players)
+            outcome = await _play(history, players, pauses)
             for task in nodes:
                 task.cancel()
         return outcome
@@ -102,7 +104,7 @@ def settled(history: History) -> History:
     return [replace(step, settles=True) for step in history]
 
 
-async def _play(history: History, players: list[Player]) -> Outcome:
+async def _play(history: History, players: list[Player], pauses: bool) -> Outcome:
     outcome, burst = Outcome(()), []
     has_quota = any(step.kind == "ResourceQuota" for step in history)
     for length, step in enumerate(history, 1):
@@ -110,7 +112,9 @@ async def _play(history: History, players: list[Player]) -> Outcome:
         if not step.settles and length < len(history):
             continue
         counts = [len(player.pods_seen) for player in players]
-        statuses = await asyncio.gather(*(_play_at_once(player, burst) for player in players))
+        statuses = await asyncio.gather(
+            *(_play_at_once(player, burst, pauses) for player in players)
+        )
         ours, reference = await _settle(players)
         if has_quota:  # a rejected pod is otherwise retried after a long backoff
             await asyncio.gather(*(player.poke() for player in players))
@@ -133,8 +137,9 @@ async def _play(history: History, players: list[Player]) -> Outcome:
     return outcome
 
 
-async def _play_at_once(player: Player, steps: History) -> list[int]:
-    return [await player.play(step) for step in steps]
+async def _play_at_once(player: Player, steps: History, pauses: bool) -> list[int]:
+    with player.paused() if pauses and len(steps) > 1 else nullcontext():
+        return [await player.play(step) for step in steps]
 
 
 async def _settle(players: list[Player], at_least_s: float = 0) -> list[State]:

@@ -36,6 +36,7 @@ _addresses = (f"10.{n >> 16}.{n >> 8 & 255}.{n & 255}" for n in itertools.count(
 class Player:
     def __init__(self, cluster: Cluster, prefix: str) -> None:
         self._cluster = cluster
+        self.paused = cluster.paused
         self._prefix = prefix
         self._objects: dict[str, Json] = {}
         self._settled: list[Json] = []

@@ -53,8 +53,10 @@ def describe(
     """Return the comparable form of each object, by UID."""
 
     def replace(match: re.Match[str]) -> str:
-        if match["hash"]:
-            return f"<{images[match[0]]}>" if match[0] in images else match[0]
+        if match[0] in images:
+            return f"<{images[match[0]]}>"
+        if match["hash"] and not match.string.endswith("web-", 0, match.start()):
+            return match[0]  # not the name of a ReplicaSet that was refused either
         return "<gone>" if match["uid"] and match[0] not in objects else f"<{match.lastgroup}>"
 
     def comparable(obj: Json) -> Json:
