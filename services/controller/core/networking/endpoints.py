@@ -123,7 +123,8 @@ def _grouped(backends: Iterable[Backend]) -> tuple[EndpointSubset, ...]:
     """Return one subset for each set of ports that have the same addresses, sorted."""
     by_port: dict[Ports, list[tuple[EndpointAddress, bool]]] = {}
     for address, is_ready, ports in sorted(backends, key=lambda each: (each[0].ip, _uid(each[0]))):
-        for key in [(port,) for port in ports] or [()]:
+        keys: list[Ports] = [(port,) for port in ports]
+        for key in keys or [()]:
             by_port.setdefault(key, []).append((address, is_ready))
     groups: dict[tuple[tuple[EndpointAddress, bool], ...], list[Port]] = {}
     for key, addresses in sorted(by_port.items()):

@@ -74,13 +74,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     unused: list[EndpointSlice] = []
     new: list[tuple[Group, Endpoints]] = []
     for group in sorted(desired.keys() | existing.keys()):
-        for endpoint_slice, endpoints in _distribute(desired.get(group), existing.get(group, [])):
-            if endpoint_slice is None:
+        for target, endpoints in _distribute(desired.get(group), existing.get(group, [])):
+            if target is None:
                 new.append((group, endpoints))
-            elif endpoints or (desired.get(group) == {} and endpoint_slice is existing[group][0]):
-                yield from _update_slice(service, endpoint_slice, group, endpoints, transitions)
+            elif endpoints or (desired.get(group) == {} and target is existing[group][0]):
+                yield from _update_slice(service, target, group, endpoints, transitions)
             else:
-                unused.append(endpoint_slice)
+                unused.append(target)
     for group, endpoints in new:
         if spare := next((each for each in unused if each.address_type == group[0]), None):
             unused.remove(spare)
