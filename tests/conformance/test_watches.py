@@ -99,8 +99,8 @@ def test_node_name_field_selector_sees_pods_once_bound(
         f"/api/v1/pods?watch=1&resourceVersion={start}&fieldSelector=spec.nodeName%3D{namespace}"
     )
     with kube.watch(node_watch) as events:
-        received = [(change, obj["spec"]["nodeName"]) for change, obj in islice(events, 2)]
-    assert received == [("ADDED", namespace), ("DELETED", namespace)]
+        received = [(change, obj["spec"]["nodeName"]) for change, obj in islice(events, 3)]
+    assert received == [(change, namespace) for change in ("ADDED", "MODIFIED", "DELETED")]
 
 
 def test_single_object_is_watched_by_name(

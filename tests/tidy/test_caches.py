@@ -23,6 +23,7 @@ FIXED_KEYS = {
     "services/apiserver/storage/allocation.py": "16 sets of stored ServiceCIDRs",
     "services/apiserver/wire/encoding.py": "built-in resources",
     "services/apiserver/wire/protobuf.py": "built-in types",
+    "services/apiserver/writing/ownership.py": "the paths that our strategies reset",
     "services/controller/core/autoscaling/targets.py": "1,000 resources from discovery",
     "services/controller/loops/networking/endpoints.py": "no arguments",
     "services/nodeagent/host/privileges.py": "two numbers",

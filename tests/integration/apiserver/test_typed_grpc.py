@@ -163,14 +163,14 @@ def test_update_status_scale_and_conflicts(harness: Harness) -> None:
     assert rpc_error(call, "Update", first)[0] == "ABORTED"
     second.spec.paused = True
     assert call("Update", second).spec.paused
-    scale = call("GetScale", ref)
-    scale.spec.replicas = 0
-    assert call("UpdateScale", scale).spec.replicas == call("Get", ref).spec.replicas == 0
     assert call("PatchScale", {**ref, "patch": '{"spec": {"replicas": 4}}'}).spec.replicas == 4
     other = deployment("web", replicas=5)
     code, message = rpc_error(call, "Apply", other, field_manager="two")
     assert (code, ".spec.replicas" in message) == ("ABORTED", True)
     assert call("Apply", other, field_manager="two", force="true").spec.replicas == 5
+    scale = call("GetScale", ref)
+    scale.spec.replicas = 0
+    assert call("UpdateScale", scale).spec.replicas == call("Get", ref).spec.replicas == 0
     assert call("Delete", ref, dry_run="All").status.status == "Success"
     terminating = call("Delete", {**ref, "options": {"propagationPolicy": "Foreground"}}).object
     assert list(terminating.metadata.finalizers) == ["foregroundDeletion"]

@@ -159,7 +159,7 @@ class Play:
         self.api.webhook_down_until_s = CLOCK.monotonic_s() + seconds
 
     def scale(self, replicas: int) -> None:
-        self.api.patch({"spec": {"replicas": replicas}}, "hpa", part="scale")
+        self.api.patch({"spec": {"replicas": replicas}}, "hpa", subresource="scale")
 
     def annotate(self, _: None) -> None:
         self.api.patch({"metadata": {"annotations": {"note": str(len(self.lines))}}}, "annotate")
