@@ -25,6 +25,10 @@ from .shapes import ATOMIC, Shape, members, resolved, steps
 _MISSING: Final = object()
 
 
+class _Duplicates(list[Any]):
+    """List items with the same keys, which count as one atomic field."""
+
+
 def fields_of(shape: Shape, value: Any) -> Fields:
     """Return the field set of a value; a duplicate list item is recorded as a leaf.
 
@@ -77,6 +81,12 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
         if old_value is new_value or (old_value is not _MISSING and equal(old_value, new_value)):
             continue
         step, below = (name, items) if items else children.get(name) or shape.child(name)
+        if items and _Duplicates in (type(old_value), type(new_value)):
+            if old_value is not _MISSING and type(old_value) is not type(new_value):
+                removed[step] = _all_fields(below, old_value)
+            if new_value is not _MISSING:
+                changed[step] = _all_fields(below, new_value)
+            continue
         if old_value is _MISSING:
             changed[step] = _all_fields(below, new_value)
             continue
@@ -100,7 +110,7 @@ def _all_fields(shape: Shape, value: Any) -> Fields:
     """Return the field set of an added or removed value, including the value itself."""
     if shape.is_open:
         shape = resolved(shape, value)
-    if shape is ATOMIC or not value:
+    if shape is ATOMIC or not value or type(value) is _Duplicates:
         return LEAF
     result: Fields = {SELF: LEAF}
     if shape.items is not None:
@@ -119,8 +129,15 @@ def _all_fields(shape: Shape, value: Any) -> Fields:
 
 
 def _indexed(shape: Shape, value: Any) -> dict[str, Any]:
-    """Return the items of a list by path element; of duplicates, the first."""
-    return dict(reversed(steps(shape, value)))
+    """Return the items of a list by path element."""
+    pairs = steps(shape, value)
+    result = dict(pairs)
+    if len(result) < len(pairs):
+        groups: dict[str, _Duplicates] = {step: _Duplicates() for step in result}
+        for step, item in pairs:
+            groups[step].append(item)
+        result |= {step: group for step, group in groups.items() if len(group) > 1}
+    return result
 
 
 def _shape_at(shape: Shape, step: str) -> Shape:

@@ -9,7 +9,7 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.contracts import auto_rollback
-from pybernetes.machinery.errors import ApiError, Invalid, MethodNotAllowed
+from pybernetes.machinery.errors import ApiError, BadRequest, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
@@ -185,10 +185,12 @@ class Operations:
             return await self._bind(target, body, media_type, options)
         if target.subresource == "eviction":
             decoded = self._decode_subresource(target, body, media_type, options)
-            await self._admit(target, decoded.tree, options)
-            return await self._evictions.evict(
-                resource_type, target.namespace, target.name, decoded.tree, dry_run=options.dry_run
-            )
+            with warn_on_error(decoded.warnings):
+                _check_namespace(target, decoded.tree)
+                await self._admit(target, decoded.tree, options)
+                pod = resource_type, target.namespace, target.name
+                written = await self._evictions.evict(*pod, decoded.tree, dry_run=options.dry_run)
+            return replace(written, warnings=decoded.warnings)
         if target.subresource == "token":
             decoded = self._decode_subresource(target, body, media_type, options)
             await self._admit(target, decoded.tree, options)
@@ -295,7 +297,12 @@ class Operations:
         if not options.manager:
             raise apply_needs_manager()
         type_ = scale.written_as(target.served, target.subresource).type
-        decoded = configuration(request.body, type_, options.validation)
+        try:
+            decoded = configuration(request.body, type_, options.validation)
+        except ApiError:
+            if target.subresource:  # NotFound comes first, since this apply cannot create
+                await self.get(replace(target, subresource=""))
+            raise
         with warn_on_error(decoded.warnings):
             written = await self._registry.apply(
                 target.served,
@@ -418,16 +425,20 @@ class Operations:
         type_ = self.resources.scheme.kind("", "v1", "Binding")
         assert type_ is not None
         decoded = decode(body, media_type, type_, options.validation)
-        await self._admit(target, decoded.tree, options)
-        resource_type = self.resources.find("", "v1", "pods")
-        name = target.name or str(decoded.tree.get("metadata", {}).get("name", ""))
-        await self._registry.modify(
-            resource_type,
-            target.namespace,
-            name,
-            lambda pod: pods.bind(pod, decoded.tree, self._clock.now()),
-            dry_run=options.dry_run,
-        )
+        with warn_on_error(decoded.warnings):
+            _check_namespace(target, decoded.tree)
+            await self._admit(target, decoded.tree, options)
+            name = str(decoded.tree.get("metadata", {}).get("name", ""))
+            if target.name not in ("", name):
+                raise BadRequest("name in URL does not match name in Binding object")
+            pods.check_binding(decoded.tree)
+            await self._registry.modify(
+                self.resources.find("", "v1", "pods"),
+                target.namespace,
+                name,
+                lambda pod: pods.bind(pod, decoded.tree, self._clock.now(), self.resources.release),
+                dry_run=options.dry_run,
+            )
         return Written(orjson.dumps(_CREATED), is_new=True, warnings=decoded.warnings)
 
     def _kind_of(self, target: Target) -> Type:
@@ -450,3 +461,9 @@ class Operations:
             selectors.fields,
             target.name,
         )
+
+
+def _check_namespace(target: Target, body: Json) -> None:
+    """Raise BadRequest if a Binding or an Eviction names another namespace."""
+    metadata = dict(body.get("metadata") or {})
+    meta.match_request_namespace(metadata, target.served.resource, target.namespace)

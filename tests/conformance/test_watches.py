@@ -93,7 +93,8 @@ def test_node_name_field_selector_sees_pods_once_bound(
     pods = f"/api/v1/namespaces/{namespace}/pods"
     spec = {"containers": [{"name": "main", "image": "nginx:1"}]}
     start = version_of(api.post(pods, {"metadata": {"name": "web"}, "spec": spec}))
-    api.post(f"{pods}/web/binding", {"target": {"kind": "Node", "name": namespace}})
+    target = {"kind": "Node", "name": namespace}
+    api.post(f"{pods}/web/binding", {"metadata": {"name": "web"}, "target": target})
     api.delete(f"{pods}/web?gracePeriodSeconds=0")
     node_watch = (
         f"/api/v1/pods?watch=1&resourceVersion={start}&fieldSelector=spec.nodeName%3D{namespace}"

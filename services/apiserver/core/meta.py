@@ -143,12 +143,13 @@ def named_version(metadata: Json) -> str:
     return "" if version == "0" else version
 
 
-def check_same_uid(new: Json, old: Json, resource: Resource) -> None:
-    """Raise Invalid if a patch changes an object's UID."""
+def take_changed_uid(new: Json, old: Json) -> checks.Found:
+    """Undo a patch's change of the UID, which is no precondition; return the error for it."""
     uid = trees.text(new, "metadata.uid")
-    if uid and uid != trees.text(old, "metadata.uid"):
-        cause = checks.invalid("metadata.uid", uid, checks.IMMUTABLE)
-        raise errors.invalid(resource, trees.name_of(old), [cause])
+    if uid in ("", trees.text(old, "metadata.uid")):
+        return ()
+    keep(new["metadata"], old["metadata"], "uid")
+    return [checks.invalid("metadata.uid", uid, checks.IMMUTABLE)]
 
 
 def check_preconditions(

@@ -73,7 +73,7 @@ class Context:
     user: Requester | None = None
     """The authenticated user; None for the API server's own writes."""
     release: Release = DEFAULT
-    """The emulated release; only set for a create."""
+    """The emulated release."""
     ip_families: tuple[str, ...] = ("IPv4",)
     """The families of the cluster's Service ranges; the first is the default."""
 

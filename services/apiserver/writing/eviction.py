@@ -8,14 +8,16 @@ from contextlib import nullcontext
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import labels
+from pybernetes.machinery import errors, labels
 from pybernetes.machinery.errors import BadRequest, Conflict, Internal
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import trees
+from ..core.rules import checks
 from ..core.served_resources import ServedResources
 from ..core.watching.selection import Selection
+from ..core.watching.unreadable import OPTION
 from ..core.writing import disruption
 from ..reading.reader import Reader
 from ..storage import paths
@@ -23,6 +25,7 @@ from ..storage.cache import Caches
 from ..storage.etcd import partly_done
 from .registry import Registry, Written
 
+_EVICTION = Resource("policy", "v1", "Eviction", "evictions", namespaced=True)
 _STATUS: Json = {
     "kind": "Status",
     "apiVersion": "v1",
@@ -62,6 +65,12 @@ class Evictions:
         if trees.name_of(eviction) != name:
             raise BadRequest("name in URL does not match name in Eviction object")
         options = dict(trees.members(eviction, "deleteOptions"))
+        if options.get(OPTION):
+            text = "can not be set for pod eviction, try after removing the option"
+            cause = checks.invalid(f"deleteOptions.{OPTION}", True, text)
+            raise errors.invalid(_EVICTION, name, [cause])
+        if dry_run and options.get("dryRun") not in (None, [], ["All"]):
+            raise BadRequest("Non-matching dry-run options in request and content")
         dry_run = dry_run or bool(options.get("dryRun"))
         tries_left = 1 if disruption.pins_version(options) else disruption.TRIES_MAX
         while True:

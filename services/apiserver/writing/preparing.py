@@ -178,7 +178,10 @@ class Preparer:
         strategy.default(new)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
         context = Context(
-            now=self._clock.now(), subresource=subresource, ip_families=self._ip_families
+            now=self._clock.now(),
+            subresource=subresource,
+            release=self._release,
+            ip_families=self._ip_families,
         )
         self._drop(served, new, old)
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
@@ -210,7 +213,7 @@ class Preparer:
         self, served: ResourceType, new: Json, old: Json | None = None, subresource: str = ""
     ) -> list[str]:
         """Return the API warnings for a valid object."""
-        if subresource:
+        if subresource not in ("", "scale"):
             texts = (
                 object_warnings.of_status(served.resource, new) if subresource == "status" else []
             )

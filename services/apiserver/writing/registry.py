@@ -26,6 +26,7 @@ from ..core.custom.kind import CustomResource
 from ..core.request_notes import warn_on_error
 from ..core.resource import Requester
 from ..core.warnings import object_warnings
+from ..core.watching.entry import with_version
 from ..core.writing import deletion, scale, versions
 from ..storage.etcd import partly_done
 from ..wire.decode import Decoded, FieldValidation, normalised
@@ -110,8 +111,6 @@ class Registry:
         generates = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
         new = tree
         version = trees.ensure(new, "metadata").pop("resourceVersion", None)
-        if options.dry_run:  # kube-apiserver checks it in its storage layer, which a dry run skips
-            version = None
         meta.clear_deletion(new)
         dropped = meta.drop_duplicate_owners(new)
         stages = self._admission.of("create", resource)
@@ -134,7 +133,10 @@ class Registry:
                     if not generates:
                         raise
                     continue
-            return Written(await _served_json(outcome, served), is_new=True, warnings=warnings)
+            raw = await _served_json(outcome, served)
+            if options.dry_run and version and version.isdecimal():
+                raw = with_version(raw, int(version))
+            return Written(raw, is_new=True, warnings=warnings)
         error = errors.already_exists(resource, trees.name_of(new))
         error.message += "; the server was not able to generate a unique name for the object"
         raise error
@@ -162,7 +164,8 @@ class Registry:
 
         try:
             await stages.validate(attrs)
-            meta.check_version_of_new(version or "")
+            if not attrs.dry_run:  # kube-apiserver checks it in its storage layer
+                meta.check_version_of_new(version or "")
             stored = await run_decision(partial(versions.to_storage, new, served))
             return await self._transactor.write(
                 versions.stored_as(served),

@@ -3,11 +3,12 @@
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/{update,patch}.go.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import orjson
 
 from pybernetes.machinery import errors
+from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.entries import APPLY, UPDATE
@@ -55,6 +56,7 @@ class Update:
         self._review = review
         self._is_scale = attrs.subresource == "scale"
         self._entries: list[Json] = []
+        self._uid_errors: Sequence[Cause] = ()
         self._pending: dict[str, Json] = {}
         """Decided objects by resourceVersion, kept while a webhook converts them."""
         self.warnings: list[str] = []
@@ -78,7 +80,7 @@ class Update:
         if old is not None and change.is_patch:
             meta.check_has_name(new, attrs.name)
             if not self._is_scale:
-                meta.check_same_uid(new, old, served.resource)
+                self._uid_errors = meta.take_changed_uid(new, old)
         if change.applied is not None:
             self._entries = list(change.applied)
         else:
@@ -122,9 +124,18 @@ class Update:
             entries = scale.parent_managers(old, entries, self._served)
         operation = UPDATE if self._change.applied is None else APPLY
         place = (self._served, attrs.namespace, attrs.name)
-        return self._preparer.replaced(
-            *place, old, new, self._options, attrs.subresource, entries, operation
-        )
+        causes = list(self._uid_errors)
+        try:
+            decision = self._preparer.replaced(
+                *place, old, new, self._options, attrs.subresource, entries, operation
+            )
+        except errors.Invalid as error:
+            if not causes:
+                raise
+            causes += error.causes
+        if causes:
+            raise errors.invalid(self._served.resource, attrs.name, causes)
+        return decision
 
     def _viewed(self, obj: Json | None) -> Json | None:
         """Return the object as validating plugins see it."""

@@ -22,6 +22,7 @@ SETTLE_S = 3.0
 """How long the objects of a kind with a controller may differ."""
 POLL_S = 0.05
 SHOWN_CHARS_MAX = 400
+_VERSION = "response.body.metadata.resourceVersion"
 
 Servers = tuple[ApiServerProcess, ApiServerProcess]
 
@@ -75,11 +76,11 @@ def differences(
             if known.diverges(kind, step, *responses):
                 return history, {}
             found = _differences(kind, "response", *responses)
-            if not found and step.subresource == "scale":
+            if step.subresource == "scale" and not found.keys() - {_VERSION}:
                 objects = ours.get(), real.get()
                 if known.diverges(kind, step, *objects):
                     return history, {}
-                found = _differences(kind, "get", *objects)
+                found = found or _differences(kind, "get", *objects)
             if not found and kind.has_controller:
                 found = _settled(kind, ours, real)
             if found:

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from . import known_workloads
 from .histories import Step
 from .kinds import Json, Kind
 
@@ -17,6 +18,8 @@ def is_intended(kind: Kind, ours: Json, real: Json) -> bool:
 
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     """Whether a known difference leaves the servers with different objects; the history ends."""
+    if known_workloads.diverges(kind, step, ours, real):
+        return True
     # Row "Scale"
     entries = real["body"].get("metadata", {}).get("managedFields", [])
     managers = {
@@ -30,7 +33,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
 
 def comparable(kind: Kind, seen: Json) -> Json:
     """Return a response without the parts that differ on purpose."""
-    body = dict(seen["body"])
+    body = known_workloads.comparable(kind, seen["body"])
     if body.get("status") == "Failure":
         # Messages quote Go values, and their wording changes with each release.
         body.pop("message", "")

@@ -29,6 +29,11 @@ def _proc_mount(context: Json) -> Json:
     return {} if context.get("procMount", "Default") == "Default" else {"procMount": "Default"}
 
 
+def _lone_stop_signal(container: Json) -> Json:
+    is_alone = trees.members(container, "lifecycle").keys() == {"stopSignal"}
+    return {"lifecycle": None} if is_alone else {}
+
+
 def _foreign_data_source(spec: Json) -> Json:
     return {"dataSourceRef": None} if trees.text(spec, "dataSourceRef.namespace") else {}
 
@@ -64,6 +69,7 @@ def _image_volumes(spec: Json) -> Json:
 EDITS: Final[Mapping[str, tuple[str, Edit]]] = {
     "foreign_data_source": ("core.v1.PersistentVolumeClaimSpec", _foreign_data_source),
     "image_volumes": ("core.v1.PodSpec", _image_volumes),
+    "lone_stop_signal": ("core.v1.Container", _lone_stop_signal),
     "pod_generation": ("core.v1.Pod", _pod_generation),
     "proc_mount": ("core.v1.SecurityContext", _proc_mount),
     "restart_policy": ("core.v1.PodSpec", _restart_policy),

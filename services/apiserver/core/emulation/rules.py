@@ -10,6 +10,7 @@ from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..resources.jobs import without_scheduling
 from ..resources.security import CONTAINER_LISTS
 from ..rules import checks
 from ..rules.checks import Causes
@@ -132,18 +133,17 @@ def _smaller_storage_request(new: Json, old: Json) -> Causes:
 
 
 def _job_resources(new: Json, old: Json) -> Causes:
-    if any(
-        after.get("resources") != before.get("resources")
-        for key in ("initContainers", "containers")
-        for _, after, before in _pairs(new, old, f"spec.template.spec.{key}")
-    ):
-        yield checks.invalid("spec.template", trees.at(new, "spec.template"), checks.IMMUTABLE)
+    after, before = (trees.members(each, "spec.template") for each in (new, old))
+    if without_scheduling(after) != without_scheduling(before):
+        yield checks.invalid("spec.template", after, checks.IMMUTABLE)
 
 
 def _started_job_template(new: Json, old: Json) -> Causes:
-    if trees.text(old, "status.startTime"):
+    if trees.text(old, "status.startTime") or not trees.at(old, "spec.suspend"):
         after, before = (trees.members(each, "spec.template") for each in (new, old))
         yield from checks.immutable("spec.template", after, before)
+    elif trees.count(old, "status.active"):
+        yield from _job_resources(new, old)
 
 
 def _memory_limit_decrease(new: Json, old: Json) -> Causes:
@@ -167,11 +167,6 @@ def _init_container_resize(new: Json, old: Json) -> Causes:
             yield checks.forbidden("spec", text)
 
 
-def _pod_level_resize(new: Json, old: Json) -> Causes:
-    if any(trees.at(each, "spec.resources") is not None for each in (new, old)):
-        yield checks.forbidden(checks.WHOLE, "pods with pod-level resources cannot be resized")
-
-
 RULES: Final[Mapping[str, tuple[str, Rule]]] = {
     "backend_name": ("networking.v1.IngressServiceBackend", _name_at("name")),
     "device_taint_effects": ("resource.v1.DeviceTaint", _only("effect", "NoExecute", "NoSchedule")),
@@ -192,7 +187,6 @@ UPDATE_RULES: Final[Mapping[str, tuple[str, UpdateRule]]] = {
     "init_container_resize": ("pods/resize", _init_container_resize),
     "job_resources": ("jobs", _job_resources),
     "memory_limit_decrease": ("pods/resize", _memory_limit_decrease),
-    "pod_level_resize": ("pods/resize", _pod_level_resize),
     "revision_history_limit": ("statefulsets", _revision_history_limit),
     "smaller_storage_request": ("persistentvolumeclaims", _smaller_storage_request),
     "started_job_template": ("jobs", _started_job_template),

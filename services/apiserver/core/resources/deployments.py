@@ -72,6 +72,7 @@ class Deployments(Workloads):
             yield from workloads.validate_status_counts(
                 status, *numbers, ready_at_most="readyReplicas"
             )
+            yield from workloads.validate_collision_count(new, old)
             return
         yield from checks.immutable(
             "spec.selector", trees.at(new, "spec.selector"), trees.at(old, "spec.selector")

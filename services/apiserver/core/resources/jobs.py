@@ -93,9 +93,7 @@ class Jobs(Strategy):
         spec.setdefault("manualSelector", False)
         replacement = "Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed"
         spec.setdefault("podReplacementPolicy", replacement)
-        pod_labels = workloads.template_labels(obj)
-        if pod_labels and not trees.labels_of(obj):
-            trees.ensure(obj, "metadata")["labels"] = dict(pod_labels)
+        workloads.default_labels(obj)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Generate a unique selector and pod labels, unless manualSelector is set."""
@@ -105,13 +103,15 @@ class Jobs(Strategy):
             return
         metadata = trees.ensure(trees.ensure(spec, "template"), "metadata")
         label_map = trees.ensure(metadata, "labels")
-        inherits = trees.labels_of(obj) == label_map  # Differs: also if the client set equal labels
         for key, value in _generated_labels(obj).items():
             label_map.setdefault(key, value)
-        if inherits:
-            obj["metadata"]["labels"] = dict(label_map)
+        workloads.default_labels(obj)
         selector = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
         selector.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        super().prepare_for_update(new, old, ctx)
+        workloads.default_labels(new)  # a status update may have had no template
 
     def validate(self, obj: Json) -> Causes:
         """Validate the spec, the selector and the generated labels."""
@@ -183,23 +183,27 @@ def _validate_template_update(after: Json, old: Json) -> Causes:
     )
     if not is_mutable:
         yield from checks.immutable("spec.template", template, before)
-    else:
-        new, immutable = (
-            _immutable_part(trees.members(each, "spec")) for each in (template, before)
-        )
-        if new != immutable:
-            path = "spec.template.spec"
-            yield checks.invalid(path, trees.members(template, "spec"), checks.IMMUTABLE)
+    elif _immutable_part(template) != _immutable_part(before):
+        path = "spec.template.spec"
+        yield checks.invalid(path, trees.members(template, "spec"), checks.IMMUTABLE)
 
 
-def _immutable_part(spec: Json) -> Json:
-    """Return a pod spec without the fields that are mutable while a Job is suspended."""
-    immutable = trees.without(spec, "affinity", "nodeSelector", "tolerations", "schedulingGates")
-    if pod_affinity := trees.without(trees.members(spec, "affinity"), "nodeAffinity"):
-        immutable["affinity"] = pod_affinity
+def without_scheduling(template: Json) -> Json:
+    """Return a pod template without its scheduling directives."""
+    spec, keys = trees.members(template, "spec"), ("nodeSelector", "tolerations", "schedulingGates")
+    affinity = trees.without(trees.members(spec, "affinity"), "nodeAffinity")
+    return {
+        "metadata": trees.without(trees.members(template, "metadata"), "labels", "annotations"),
+        "spec": {**trees.without(spec, *keys), "affinity": affinity},
+    }
+
+
+def _immutable_part(template: Json) -> Json:
+    """Return the part of a pod template that is immutable even while a Job is suspended."""
+    immutable: Json = without_scheduling(template)["spec"]
     for list_name in ("containers", "initContainers"):
         immutable[list_name] = [
-            trees.without(each, "resources") for each in trees.items(spec, list_name)
+            trees.without(each, "resources") for each in trees.items(immutable, list_name)
         ]
     return immutable
 

@@ -6,6 +6,7 @@ dropNonResizeUpdates).
 """
 
 from pybernetes.machinery import well_known
+from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -25,7 +26,7 @@ def keep_all_but_ephemeral(new: Json, old: Json) -> None:
     _keep_metadata(new, old)
 
 
-def keep_all_but_resources(new: Json, old: Json) -> None:
+def keep_all_but_resources(new: Json, old: Json, release: Release) -> None:
     """Drop, in place, every change but a resize. Reordered containers are kept, to be rejected."""
     after, before = trees.members(new, "spec"), trees.members(old, "spec")
     if any(len(trees.items(after, key)) != len(trees.items(before, key)) for key in _LISTS):
@@ -40,7 +41,8 @@ def keep_all_but_resources(new: Json, old: Json) -> None:
                 _resized(container, update)
                 for container, update in zip(previous, requested, strict=True)
             ]
-    keep(spec, after, "resources")
+    if not release.disables("InPlacePodLevelResourcesVerticalScaling"):
+        keep(spec, after, "resources")
     new["spec"] = spec
     _keep_metadata(new, old)
 
@@ -69,8 +71,10 @@ def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
         return
     if qos[0] != qos[1]:
         yield checks.invalid("spec", qos[1], "Pod QOS Class may not change as a result of resizing")
-    if trees.text(old, "status.phase") in ("Succeeded", "Failed"):
-        yield checks.forbidden(checks.WHOLE, "Pod is in terminal state, resize is not supported")
+    statuses = trees.items(old, "status.containerStatuses")
+    running = [each for each in statuses if trees.at(each, "state.running") is not None]
+    if running and "resources" not in running[0]:
+        yield checks.forbidden("spec", "Pod running on node without support for resize")
     yield from _validate_pod_level(trees.members(new, "spec"), trees.members(old, "spec"))
     reorder_errors = list(_validate_order(new, old))
     yield from reorder_errors

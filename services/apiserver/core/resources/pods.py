@@ -1,9 +1,11 @@
 """v1 Pod. Source: Kubernetes pkg/registry/core/pod/strategy.go."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import datetime
 
 from pybernetes.machinery import conditions, errors, timestamps, well_known
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import meta, trees
@@ -26,6 +28,7 @@ from .volumes import validate_ephemeral_pvc_names
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 
+_BINDING = replace(PODS, plural="pods/binding")
 _QOS_RESOURCES = ("cpu", "memory")
 _GATED = {
     "type": "PodScheduled",
@@ -76,6 +79,8 @@ class Pods(Strategy):
                 for port in trees.items(container, "ports"):
                     if not port.get("hostPort") and port.get("containerPort"):
                         port["hostPort"] = port["containerPort"]
+        if missing := missing_pod_requests(spec):
+            trees.ensure(spec["resources"], "requests").update(missing)
         if status := obj.get("status"):
             _sync_ips(status)
 
@@ -83,8 +88,10 @@ class Pods(Strategy):
         """Set the phase to Pending and compute the QoS class."""
         trees.ensure(obj, "metadata")["generation"] = 1
         spec = trees.ensure(obj, "spec")
-        _complete_spec(spec, {})
-        obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj)}
+        _drop_gated_sources(spec, {})
+        # As in Kubernetes, a class that the client sends is kept.
+        qos = trees.text(obj, "status.qosClass") or qos_class(obj)
+        obj["status"] = {"phase": "Pending", "qosClass": qos}
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [
                 {**_GATED, "lastTransitionTime": timestamps.format(ctx.now)}
@@ -94,13 +101,15 @@ class Pods(Strategy):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset the fields that this endpoint may not change, and reapply admission's defaults."""
         if ctx.subresource == "resize":
-            keep_all_but_resources(new, old)
+            keep_all_but_resources(new, old, ctx.release)
+            _check_pod_level_resize(new, ctx.release)
         elif ctx.subresource == "ephemeralcontainers":
             keep_all_but_ephemeral(new, old)
         elif not ctx.subresource:
-            _keep_priority(trees.ensure(new, "spec"), trees.members(old, "spec"))
-        if ctx.subresource in ("", "resize"):
-            _complete_spec(new["spec"], trees.members(old, "spec"))
+            spec, before = trees.ensure(new, "spec"), trees.members(old, "spec")
+            _keep_priority(spec, before)
+            _keep_missing_requests(spec, before)
+            _drop_gated_sources(spec, before)
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource == "status":
             status = new["status"]
@@ -116,8 +125,11 @@ class Pods(Strategy):
         yield from validate_ephemeral_pvc_names(obj)
 
     def validate(self, obj: Json) -> Causes:
-        yield from validate_pod_spec(trees.members(obj, "spec"), "spec", is_pod=True)
-        yield from validate_images(trees.members(obj, "spec"), "spec")
+        spec = trees.members(obj, "spec")
+        yield from validate_pod_spec(spec, "spec", is_pod=True)
+        if not spec.get("serviceAccountName"):
+            yield from _forbid_tokens(spec)
+        yield from validate_images(spec, "spec")
 
     def validate_create(self, obj: Json) -> Causes:
         """Forbid fields that may only be set later, and annotations that contradict the spec."""
@@ -129,8 +141,6 @@ class Pods(Strategy):
         if spec.get("nodeName") and spec.get("schedulingGates"):
             text = "cannot be set until all schedulingGates have been cleared"
             yield checks.forbidden("spec.nodeName", text)
-        if not spec.get("serviceAccountName"):
-            yield from _forbid_tokens(spec)
         yield from validate_annotations_match_fields(trees.annotations_of(obj), spec, "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -138,7 +148,8 @@ class Pods(Strategy):
         if subresource == "status":
             yield from validate_pod_status(new, old)
         elif subresource == "resize":
-            yield from validate_resize(new, old, (qos_class(new), qos_class(old)))
+            before = trees.text(old, "status.qosClass") or qos_class(old)
+            yield from validate_resize(new, old, (qos_class(new), before))
         elif subresource == "ephemeralcontainers":
             yield from validate_ephemeral_update(new, old)
         else:
@@ -167,35 +178,41 @@ class Pods(Strategy):
         return grace_s if grace_s >= 0 else 1
 
 
-def bind(pod: Json, binding: Json, now: datetime) -> Json:
-    """Apply a v1 Binding and return the bound pod.
+def check_binding(binding: Json) -> None:
+    """Raise Invalid unless a v1 Binding names a node."""
+    kind, causes = trees.text(binding, "target.kind"), []
+    if kind not in ("", "Node"):
+        causes.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
+    if not trees.text(binding, "target.name"):
+        causes.append(checks.required("target.name"))
+    if causes:
+        bindings = Resource("", "v1", "Binding", "bindings", namespaced=True)
+        raise errors.invalid(bindings, trees.name_of(binding), causes)
+
+
+def bind(pod: Json, binding: Json, now: datetime, release: Release = DEFAULT) -> Json:
+    """Apply a valid v1 Binding and return the bound pod.
 
     Raises Conflict if the pod is already bound, is being deleted, or has another UID or
     resourceVersion than the Binding.
     """
-    name = trees.name_of(pod)
-    target, kind = trees.text(binding, "target.name"), trees.text(binding, "target.kind")
-    causes = []
-    if kind not in ("", "Node"):
-        causes.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
-    if not target:
-        causes.append(checks.required("target.name"))
-    if causes:
-        raise errors.invalid(Resource("", "v1", "Binding", "bindings", True), name, causes)
+    name, target = trees.name_of(pod), trees.text(binding, "target.name")
     meta.check_preconditions(trees.members(binding, "metadata"), pod, PODS)
     if trees.text(pod, "metadata.deletionTimestamp"):
-        raise errors.conflict(
-            PODS, name, f"pod {name} is being deleted, cannot be assigned to a host"
-        )
+        detail = f"pod {name} is being deleted, cannot be assigned to a host"
+        raise errors.conflict(_BINDING, name, detail)
     if node := trees.text(pod, "spec.nodeName"):
-        raise errors.conflict(PODS, name, f'pod {name} is already assigned to node "{node}"')
+        raise errors.conflict(_BINDING, name, f'pod {name} is already assigned to node "{node}"')
     if trees.items(pod, "spec.schedulingGates"):
-        raise errors.conflict(PODS, name, f"pod {name} has non-empty .spec.schedulingGates")
+        raise errors.conflict(_BINDING, name, f"pod {name} has non-empty .spec.schedulingGates")
     metadata = {**trees.members(pod, "metadata")}
-    for key in ("annotations", "labels"):
+    has_labels = not release.disables("PodTopologyLabelsAdmission")
+    for key in ("annotations", "labels") if has_labels else ("annotations",):
         if entries := trees.members(binding, f"metadata.{key}"):
             metadata[key] = {**trees.members(metadata, key), **entries}
-    status = trees.without(trees.members(pod, "status"), "nominatedNodeName")
+    status = {**trees.members(pod, "status")}
+    if not release.disables("ClearingNominatedNodeNameAfterBinding"):
+        status.pop("nominatedNodeName", None)
     status["conditions"] = conditions.put(
         trees.items(status, "conditions"), "PodScheduled", "True", now=now
     )
@@ -208,7 +225,7 @@ def qos_class(pod: Json) -> str:
     requests: dict[str, set[str]] = {}
     limited = True
     spec = trees.members(pod, "spec")
-    is_pod_level = trees.at(spec, "resources.requests") or trees.at(spec, "resources.limits")
+    is_pod_level = _has_pod_level(pod)
     for container in [spec] if is_pod_level else containers(spec, "initContainers", "containers"):
         resources = container.get("resources") or {}
         limits, container_requests = resources.get("limits") or {}, resources.get("requests") or {}
@@ -223,14 +240,27 @@ def qos_class(pod: Json) -> str:
     return "Guaranteed" if limited else "Burstable"
 
 
-def _complete_spec(spec: Json, before: Json) -> None:
-    """Default pod-level requests and drop feature-gated volume sources.
+def _has_pod_level(pod: Json) -> bool:
+    return any(trees.at(pod, f"spec.resources.{kind}") for kind in ("requests", "limits"))
 
-    Each step is skipped if the stored spec `before` needs it too: a pod from an earlier release
-    must still equal itself on update.
-    """
-    if (missing := missing_pod_requests(spec)) and not missing_pod_requests(before):
-        trees.ensure(spec["resources"], "requests").update(missing)
+
+def _check_pod_level_resize(pod: Json, release: Release) -> None:
+    """Raise Invalid, with no other cause, if the release cannot resize such a pod."""
+    if release.disables("InPlacePodLevelResourcesVerticalScaling") and _has_pod_level(pod):
+        cause = checks.forbidden(checks.WHOLE, "pods with pod-level resources cannot be resized")
+        raise errors.invalid(PODS, trees.name_of(pod), [cause])
+
+
+def _keep_missing_requests(spec: Json, before: Json) -> None:
+    """Undo the default pod-level requests, so that a pod from an earlier release equals itself."""
+    if missing := missing_pod_requests(before):
+        requests = trees.members(before, "resources.requests") | missing
+        if spec.get("resources") == {**before["resources"], "requests": requests}:
+            spec["resources"] = before["resources"]
+
+
+def _drop_gated_sources(spec: Json, before: Json) -> None:
+    """Drop feature-gated volume sources, unless the stored spec `before` has some."""
     if (gated := _gated_sources(spec)) and not _gated_sources(before):
         for source, key in gated:
             del source[key]

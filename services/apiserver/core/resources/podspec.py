@@ -28,10 +28,7 @@ _NAMES = {
     "nodeName": names.dns1123_subdomain,
 }
 _HOSTNAMES = {"hostname": names.dns1123_label, "subdomain": names.dns1123_label}
-_CLASSES = {
-    "priorityClassName": names.dns1123_subdomain,
-    "runtimeClassName": names.dns1123_subdomain,
-}
+_PRIORITY_CLASS = {"priorityClassName": names.dns1123_subdomain}
 
 
 def containers(spec: Any, *lists: str) -> list[Json]:
@@ -70,7 +67,7 @@ def pull_policy(image: str) -> str:
     name, _, digest = image.partition("@")
     _, _, last = name.rpartition("/")
     _, colon, tag = last.partition(":")
-    is_latest = tag == "latest" or not (colon or digest)
+    is_latest = tag == "latest" or (name and not (colon or digest))
     return "Always" if is_latest else "IfNotPresent"
 
 
@@ -118,7 +115,9 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     yield from scheduling.validate_tolerations(spec, field)
     if "hostAliases" in spec:
         yield from dns.validate_aliases(spec, field)
-    yield from _validate_names(spec, field, _CLASSES)
+    yield from _validate_names(spec, field, _PRIORITY_CLASS)
+    if (name := spec.get("runtimeClassName")) is not None:
+        yield from checks.named(f"{field}.runtimeClassName", name, names.dns1123_subdomain)
     if (policy := spec.get("preemptionPolicy")) is not None:
         yield from checks.required_one_of(f"{field}.preemptionPolicy", policy, _PREEMPTIONS)
     if overhead := spec.get("overhead"):

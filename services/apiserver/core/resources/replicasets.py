@@ -9,7 +9,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import trees
-from ..resource import Strategy, selectable
+from ..resource import Context, Strategy, selectable
 from ..rules import checks
 from ..rules.checks import Causes
 from . import workloads
@@ -71,13 +71,13 @@ class ReplicationControllers(Strategy):
     def default(self, obj: Json) -> None:
         """Default the pod template, and the selector and labels from the template's labels."""
         default_template(obj)
-        pod_labels = workloads.template_labels(obj)
-        if pod_labels:
-            spec, metadata = trees.ensure(obj, "spec"), trees.ensure(obj, "metadata")
-            if not spec.get("selector"):
-                spec["selector"] = dict(pod_labels)
-            if not metadata.get("labels"):
-                metadata["labels"] = dict(pod_labels)
+        workloads.default_labels(obj)
+        if (pod_labels := workloads.template_labels(obj)) and not obj["spec"].get("selector"):
+            obj["spec"]["selector"] = dict(pod_labels)
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        super().prepare_for_update(new, old, ctx)
+        workloads.default_labels(new)  # a status update may have had no template
 
     def validate(self, obj: Json) -> Causes:
         yield from workloads.validate_counts(obj, "minReadySeconds")

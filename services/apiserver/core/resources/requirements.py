@@ -78,6 +78,8 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
         text = "claims may not be set for Resources at pod-level"
         yield checks.forbidden(f"{field}.claims", text)
     yield from _validate_amounts(resources, field, is_pod=True)
+    claims = {name for each in trees.items(spec, "resourceClaims") if (name := each.get("name"))}
+    yield from _validate_claims(resources, f"{field}.claims", claims)
     yield from _validate_total(resources, "requests", _total(spec, "requests"), field)
     huge = {name: amount for name, amount in _total(spec, "limits").items() if _is_hugepages(name)}
     yield from _validate_total(resources, "limits", huge, field)

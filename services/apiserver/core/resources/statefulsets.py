@@ -90,6 +90,8 @@ class StatefulSets(Workloads):
         yield from workloads.validate_pods(
             _with_effective_template(obj), "StatefulSet", unreadable=""
         )
+        # reported even if the selector is invalid
+        yield from workloads.validate_long_running(trees.members(spec, "template"), "StatefulSet")
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate serviceName and volumeClaimTemplates, which are immutable afterwards."""
@@ -104,6 +106,7 @@ class StatefulSets(Workloads):
             numbers = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
             status, ready_field = trees.members(new, "status"), "status.readyReplicas"
             yield from workloads.validate_status_counts(status, *numbers, ready_at_most=ready_field)
+            yield from workloads.validate_collision_count(new, old)
             return
         after = trees.without(trees.members(new, "spec"), *_STATEFUL_MUTABLE)
         before = trees.without(trees.members(old, "spec"), *_STATEFUL_MUTABLE)
@@ -185,6 +188,9 @@ class DaemonSets(Workloads):
     def default(self, obj: Json) -> None:
         """Default the pod template and the update strategy."""
         default_template(obj)
+        # As in Kubernetes, a client that omits it becomes its manager.
+        annotations = trees.ensure(trees.ensure(obj, "metadata"), "annotations")
+        annotations.setdefault(_TEMPLATE_GENERATION, "0")
         strategy = trees.ensure(trees.ensure(obj, "spec"), "updateStrategy")
         if strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
             rolling = trees.ensure(strategy, "rollingUpdate")
@@ -224,6 +230,7 @@ class DaemonSets(Workloads):
         if subresource == "status":
             for key in _DAEMON_COUNTS:
                 yield from checks.at_least(f"status.{key}", trees.at(new, f"status.{key}"), 0)
+            yield from workloads.validate_collision_count(new, old)
             return
         yield from checks.immutable(
             "spec.selector", trees.at(new, "spec.selector"), trees.at(old, "spec.selector")

@@ -79,6 +79,12 @@ def template_labels(obj: Json) -> dict[str, str]:
     return trees.members(obj, "spec.template.metadata.labels")
 
 
+def default_labels(obj: Json) -> None:
+    """Give an object without labels those of its pod template; the two share them."""
+    if (pod_labels := template_labels(obj)) and not trees.labels_of(obj):
+        trees.ensure(obj, "metadata")["labels"] = pod_labels
+
+
 def validate_counts(obj: Json, *names: str) -> Causes:
     """Require the named spec fields to be non-negative."""
     for name in names:
@@ -138,6 +144,14 @@ def matches(selector: Mapping[str, Any] | None, label_map: Mapping[str, str]) ->
         return labels.from_label_selector(selector).matches(label_map)
     except BadRequest:
         return None
+
+
+def validate_collision_count(new: Json, old: Json) -> Causes:
+    """Forbid decreasing or removing status.collisionCount."""
+    field = "status.collisionCount"
+    after, before = trees.at(new, field), trees.at(old, field)
+    if before is not None and (after is None or after < before):
+        yield checks.invalid(field, after or 0, "cannot be decremented")
 
 
 def validate_status_counts(status: Json, *numbers: str, ready_at_most: str = "") -> Causes:

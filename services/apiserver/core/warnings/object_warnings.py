@@ -67,10 +67,13 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     rule = None if key in _ON_CREATION else _RULES.get(key)
     if rule is None:
         return []
+    if key == ("apps", "daemonsets") and new["spec"]["template"] == old["spec"]["template"]:
+        rule = rollbacks.warnings
     generation = trees.at(new, "metadata.generation")
     if key in _GENERATIONS and generation == trees.at(old, "metadata.generation"):
         return []
-    return list(rule(new))
+    # As in Kubernetes, those of a ReplicationController are about the template that it had.
+    return list(rule(old if resource.plural == "replicationcontrollers" else new))
 
 
 def of_status(resource: Resource, obj: Json) -> list[str]:

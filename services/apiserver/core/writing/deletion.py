@@ -14,13 +14,15 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
 from ..resource import Strategy
+from ..rules import checks
 from ..watching.unreadable import OPTION
 
 FINALIZER_FOREGROUND = "foregroundDeletion"
 FINALIZER_ORPHAN = "orphan"
 GRACE_MAX_S = 1 << 33
 """About 270 years. Differs: longer periods are cut, so that the deadline is a valid date."""
-_POLICIES = ("Orphan", "Background", "Foreground")
+_OPTIONS = Resource("meta.k8s.io", "v1", "DeleteOptions", "deleteoptions", namespaced=False)
+_POLICIES = ("Foreground", "Background", "Orphan")
 _OF_POLICY = {"Orphan": FINALIZER_ORPHAN, "Foreground": FINALIZER_FOREGROUND}
 _PRECONDITIONS = {
     "uid": ("UID", "deleted and then recreated"),
@@ -154,18 +156,16 @@ def _finalizers(existing: list[str], options: Json, resource: Resource) -> list[
 
 
 def _checked(options: Json) -> Json:
-    policy = options.get("propagationPolicy")
+    policy, causes = options.get("propagationPolicy"), []
     if policy is not None and options.get("orphanDependents") is not None:
-        raise Invalid(
-            "DeleteOptions.meta.k8s.io is invalid: propagationPolicy: Invalid value: "
-            f'"{policy}": orphanDependents and deletionPropagation cannot be both set'
-        )
+        text = "orphanDependents and deletionPropagation cannot be both set"
+        causes.append(checks.invalid("propagationPolicy", policy, text))
     if policy is not None and policy not in _POLICIES:
-        supported = ", ".join(f'"{name}"' for name in ("Foreground", "Background", "Orphan"))
-        raise Invalid(
-            "DeleteOptions.meta.k8s.io is invalid: propagationPolicy: Unsupported value: "
-            f'"{policy}": supported values: {supported}'
-        )
+        causes.append(checks.not_supported("propagationPolicy", policy, (*_POLICIES, "nil")))
+    if any(each != "All" for each in options.get("dryRun") or ()):
+        causes.append(checks.not_supported("dryRun", options["dryRun"], ("All",)))
+    if causes:
+        raise errors.invalid(_OPTIONS, "", causes)
     grace_s = options.get("gracePeriodSeconds")
     if isinstance(grace_s, int) and grace_s < 0:
         # As Kubernetes: a negative period means the shortest possible one.

@@ -3,6 +3,7 @@
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """
 
+from dataclasses import replace
 from datetime import datetime
 
 from pybernetes.machinery import conditions, errors, timestamps
@@ -37,7 +38,9 @@ def pinned(options: Json, pod: Json) -> Json:
 
 def marked(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
     """Return the pod with the DisruptionTarget condition. Raises Conflict."""
-    meta.check_preconditions(options.get("preconditions"), pod, resource)
+    meta.check_preconditions(
+        options.get("preconditions"), pod, replace(resource, plural=resource.kind)
+    )
     status = trees.members(pod, "status")
     updated = conditions.put(
         trees.items(status, "conditions"),

@@ -113,7 +113,11 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
     the replicas in two of the same name, of which the next write drops one.
     """
     replicas, version = _replicas_of(served), served.resource.api_version
-    scalers = {replace(key, api_version=version) for key in entries.read(of_scale, is_stored=True)}
+    scalers = {
+        replace(key, api_version=version)
+        for key, owned in entries.read(of_scale, is_stored=True).items()
+        if fieldsets.intersection(owned.fields, _REPLICAS)
+    }
     managers = _managers(obj)
     for key, owned in managers.items():
         rest = fieldsets.difference(owned.fields, replicas)

@@ -103,7 +103,6 @@ INIT = "initContainers"
             limited("2", INIT, restartPolicy="Always"),
             "",
         ),
-        ("pod_level_resize", {}, {"resources": {}}, "[]"),
     ],
 )
 def test_update_rule_reports_only_a_change(rule, old, new, fields):

@@ -1,0 +1,64 @@
+"""The part of `known` that is about pods and workloads."""
+
+import re
+from typing import Any
+
+from .histories import Step
+from .kinds import Json, Kind
+
+_RESIZED = "only cpu and memory resources"
+_TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
+
+
+def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
+    """Whether a known difference leaves the servers with different objects."""
+    if "Pod Overhead set without" in real["body"].get("message", ""):
+        return '"overhead":{}' in str(step)  # row "Empty maps"
+    if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:
+        return False
+    # Row "Metadata": Kubernetes stores default labels late, with a write that changes nothing else.
+    our_version, real_version = (_version(it["body"]) for it in (ours, real))
+    labels = real["body"]["metadata"].get("labels")
+    template = real["body"].get("spec", {}).get("template", {})
+    is_default = labels and labels == template.get("metadata", {}).get("labels")
+    if not is_default or real_version != our_version + 1:
+        return False
+    metadata = {**ours["body"]["metadata"], "resourceVersion": f"<version {real_version}>"}
+    return {**ours["body"], "metadata": metadata} == real["body"]
+
+
+def _version(obj: Json) -> int:
+    return int(re.sub(r"\D", "", obj["metadata"].get("resourceVersion", "")) or 0)
+
+
+def _causes(kind: Kind, found: list[Json]) -> list[Json]:
+    """Return the causes of an error without what has changed after 1.34."""
+    if kind.name == "Pod" and any(_RESIZED in it.get("message", "") for it in found):
+        # It was reported only if there was no other cause, and always for the whole spec.
+        others = [it for it in found if _RESIZED not in it["message"]]
+        forbidden = {"field": "spec", "reason": "FieldValueForbidden"}
+        has_other = any(it["field"] != "metadata.uid" for it in others)
+        return others if has_other else [*others, forbidden]
+    changed = {"reason": "FieldValueInvalid"}  # a Job's changed startTime was Required
+    return [it | changed if "for unsuspended job" in it.get("message", "") else it for it in found]
+
+
+def comparable(kind: Kind, body: Json) -> Json:
+    """Return a copy of a response's body without the parts that differ on purpose."""
+    body = _without_image_defaults(body)
+    if details := body.get("details"):
+        details["causes"] = _causes(kind, details.get("causes", []))
+    for row in body.get("rows") or () if kind.name == "DaemonSet" else ():  # row "Metadata"
+        row["object"]["metadata"].setdefault("annotations", {}).pop(_TEMPLATE_GENERATION, None)
+    return body
+
+
+def _without_image_defaults(tree: Any) -> Any:
+    """versions.md: up to 1.34, managedFields also name a dropped image volume's pullPolicy."""
+    if isinstance(tree, list):
+        return [_without_image_defaults(item) for item in tree]
+    if not isinstance(tree, dict):
+        return tree
+    if "f:pullPolicy" in tree or "f:reference" in tree:
+        return {key: tree[key] for key in tree.keys() & {"f:reference"}}
+    return {key: _without_image_defaults(value) for key, value in tree.items()}
