@@ -32,6 +32,7 @@ SERVICE_CIDRS = Resource("networking.k8s.io", "v1", "ServiceCIDR", "servicecidrs
 
 PORTS = paths.CLAIMS + "nodeports/"
 MANAGER = "ipallocator.k8s.io"
+_BEFORE_PLACEHOLDER_PORTS = 32768
 
 
 def address_key(address: str) -> str:
@@ -60,6 +61,34 @@ class _Claimed:
         return any(key in claims for claims in self._claims)
 
 
+class _Ports:
+    """The node ports that one write takes. `rng` is None in a dry run."""
+
+    def __init__(self, range_: NodePorts, used: Container[int], rng: random.Random | None) -> None:
+        self._range, self._used, self._rng = range_, used, rng
+        self._taken: set[int] = set()
+
+    def __contains__(self, number: object) -> bool:
+        return number in self._taken or number in self._used
+
+    def take(self, number: int) -> str:
+        """Return why the port is not available, or "" if it is."""
+        why = self._range.problem(number, self) if self._rng or number in self else ""
+        self._taken.add(number)
+        return why
+
+    def take_free(self, subject: str) -> int:
+        try:
+            if self._rng:
+                number = self._range.allocate(self, self._rng)
+            else:
+                number = max(self._taken, default=_BEFORE_PLACEHOLDER_PORTS) + 1
+        except RangeFullError:
+            raise unallocated(subject) from None
+        self._taken.add(number)
+        return number
+
+
 class Allocation:
     """Allocates ClusterIPs and NodePorts for Services."""
 
@@ -80,50 +109,51 @@ class Allocation:
         self._ids = ids
 
     def extend(
-        self, transaction: Transaction, old: Json | None, new: Json | None, *claims: Container[str]
+        self,
+        transaction: Transaction,
+        old: Json | None,
+        new: Json | None,
+        *claims: Container[str],
+        dry_run: bool = False,
     ) -> None:
         """Allocate what the new Service needs; add the claims and releases to the transaction."""
         if new is not None:
-            self.allocate(old, new, *claims)
+            self.allocate(old, new, *claims, dry_run=dry_run)
         allocated, needed = self.claims_of(old), self.claims_of(new)
         for key in sorted(needed.keys() - allocated.keys()):
             transaction.guards[key] = 0
             transaction.puts[key] = needed[key]()
         transaction.deletes.extend(sorted(allocated.keys() - needed.keys()))
 
-    def allocate(self, old: Json | None, new: Json, *claims: Container[str]) -> None:
+    def allocate(
+        self, old: Json | None, new: Json, *claims: Container[str], dry_run: bool = False
+    ) -> None:
         """Set the addresses and ports that the new Service lacks, in place.
 
         `claims` are the keys known to be allocated. Repeated for the same write, it chooses the
         same values while they are free. Raises ApiError if a requested value is not available.
+        As in Kubernetes, a dry run gets placeholders, and its requests are checked only in part.
         """
         version = trees.text(old, "metadata.resourceVersion")
         rng = random.Random(f"{trees.text(new, 'metadata.uid')}/{version}")
-        allocated, chosen = self.claims_of(old), set[str]()
         if services.needs_cluster_ip(new):
-            self._allocate_addresses(new, old, allocated, _Claimed(address_key, *claims), rng)
-        used = _Claimed(_port_key, *claims, chosen)
+            used = () if dry_run else _Claimed(address_key, *claims)
+            self._allocate_addresses(new, old, used, None if dry_run else rng)
+        ports = _Ports(self.node_ports, _Claimed(_port_key, *claims), None if dry_run else rng)
         if service_rules.type_of(new) in service_rules.WITH_NODE_PORTS:
-            self._allocate_ports(new, allocated, used, chosen, rng, is_new=old is None)
+            _allocate_ports(new, old, ports)
         if not service_rules.has_health_port(new):
             return
         if not (number := services.health_port(new)):
-            new["spec"]["healthCheckNodePort"] = self._free_port(
-                used, rng, "a HealthCheck NodePort 0"
-            )
-        elif number != services.health_port(old) and (why := self.node_ports.problem(number, used)):
+            new["spec"]["healthCheckNodePort"] = ports.take_free("a HealthCheck NodePort 0")
+        elif not services.health_port(old) and (why := ports.take(number)):
             raise unallocated(f"requested HealthCheck NodePort {number}", why)
 
     def _allocate_addresses(
-        self,
-        new: Json,
-        old: Json | None,
-        allocated: Container[str],
-        used: Container[str],
-        rng: random.Random,
+        self, new: Json, old: Json | None, used: Container[str], rng: random.Random | None
     ) -> None:
         addresses, families = (trees.items(new, f"spec.{x}") for x in ("clusterIPs", "ipFamilies"))
-        for address in (each for each in addresses if address_key(each) not in allocated):
+        for address in addresses[len(trees.items(old, "spec.clusterIPs")) :]:
             if why := address_problem(address, _ranges(self._cidrs(), ips.family(address)), used):
                 reason = f"failed to allocate IP {address}: {why}"
                 raise _invalid(new, "spec.clusterIPs", addresses, reason)
@@ -134,52 +164,16 @@ class Allocation:
                 services.set_cluster_ip(new, *addresses)
 
     def _free_address(
-        self, new: Json, family: str, used: Container[str], rng: random.Random
+        self, new: Json, family: str, used: Container[str], rng: random.Random | None
     ) -> str:
         for each in _ranges(self._cidrs(), family):
+            if rng is None:
+                return str(each.network.network_address)
             try:
                 return each.allocate(used, rng, self._avoided)
             except RangeFullError:
                 continue
         raise unallocated(f'a serviceIP for Service "{trees.name_of(new)}"')
-
-    def _allocate_ports(
-        self,
-        new: Json,
-        allocated: Container[str],
-        used: Container[int],
-        chosen: set[str],
-        rng: random.Random,
-        *,
-        is_new: bool,
-    ) -> None:
-        """In a new Service, the ports of one number share a node port, and no others may."""
-        ports = trees.items(new, "spec.ports")
-        shared = {x["port"]: x["nodePort"] for x in reversed(ports) if x.get("nodePort")}
-        for port in services.ports_without_node_port(new) if is_new else ():
-            if port["port"] in shared:
-                port["nodePort"] = shared[port["port"]]
-        seen: set[tuple[int, int]] = set()
-        for index, port in enumerate(ports):
-            number, owner = port.get("nodePort"), port["port"] if is_new else 0
-            if not number or (owner, number) in seen:
-                continue
-            why = self.node_ports.problem(number, used)
-            if why and _port_key(number) not in allocated:
-                raise _invalid(new, f"spec.ports[{index}].nodePort", number, why)
-            seen.add((owner, number))
-            chosen.add(_port_key(number))
-        for port in services.ports_without_node_port(new):
-            if not is_new or port["port"] not in shared:
-                shared[port["port"]] = self._free_port(used, rng, "a nodePort")
-            port["nodePort"] = shared[port["port"]]
-            chosen.add(_port_key(port["nodePort"]))
-
-    def _free_port(self, used: Container[int], rng: random.Random, subject: str) -> int:
-        try:
-            return self.node_ports.allocate(used, rng)
-        except RangeFullError:
-            raise unallocated(subject) from None
 
     def claims_of(self, service: Json | None) -> dict[str, Callable[[], bytes]]:
         """Return the key of each claim, with a function that builds its value."""
@@ -211,6 +205,26 @@ class Allocation:
             "spec": {"parentRef": {"resource": "services", **parent}},
         }
         return orjson.dumps(tree)
+
+
+def _allocate_ports(new: Json, old: Json | None, free: _Ports) -> None:
+    """In a new Service, the ports of one number share a node port, and no others may."""
+    ports, is_new = trees.items(new, "spec.ports"), old is None
+    shared = {x.get("port"): x["nodePort"] for x in reversed(ports) if x.get("nodePort")}
+    for port in services.ports_without_node_port(new) if is_new else ():
+        if port.get("port") in shared:
+            port["nodePort"] = shared[port.get("port")]
+    seen = {(0, number) for number in services.node_ports(old or {})}
+    for index, port in enumerate(ports):
+        number, owner = port.get("nodePort"), port.get("port") if is_new else 0
+        if number and (owner, number) not in seen:
+            if why := free.take(number):
+                raise _invalid(new, f"spec.ports[{index}].nodePort", number, why)
+            seen.add((owner, number))
+    for port in services.ports_without_node_port(new):
+        if not is_new or port.get("port") not in shared:
+            shared[port.get("port")] = free.take_free("a nodePort")
+        port["nodePort"] = shared[port.get("port")]
 
 
 def _invalid(service: Json, field: str, value: object, reason: str) -> errors.ApiError:

@@ -3,7 +3,7 @@
 All of it is synchronous decision code. The steps follow the order in `core/resource.py`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -14,7 +14,7 @@ from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.releases import DEFAULT
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
 from pybernetes.schema.entries import UPDATE, Manager
@@ -37,6 +37,9 @@ from .transact import Decision, Leave, Remove, Store
 
 if TYPE_CHECKING:
     from ..core.emulation.writes import Emulation
+
+Allocate = Callable[[Resource, Json | None, Json, bool], Json]
+"""Returns the new object with its allocations; the last argument is whether it is a dry run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +79,9 @@ class Preparer:
         ids: Ids,
         emulation: "Emulation | None" = None,
         ip_families: tuple[str, ...] = ("IPv4",),
+        allocate: Allocate = lambda resource, old, new, dry_run: new,
     ) -> None:
+        self._allocate = allocate
         self._ip_families = ip_families
         self._emulation = emulation
         self._release = emulation.release if emulation else DEFAULT
@@ -135,7 +140,15 @@ class Preparer:
         is_validated = spec_key in self._validated
         structural = _structural(served, new, is_validated=is_validated)
         revise = self._revision(served, new, None, "")
-        check_create(new, resource, strategy, structural, is_validated=is_validated, revise=revise)
+        try:
+            check_create(
+                new, resource, strategy, structural, is_validated=is_validated, revise=revise
+            )
+        except errors.Invalid:
+            # Kubernetes allocates first, and validates the result.
+            if (allocated := self._allocate(resource, None, new, options.dry_run)) is not new:
+                check_create(allocated, resource, strategy, revise=revise)
+            raise
         self._validated.add(spec_key)
 
     def managers(
@@ -190,17 +203,21 @@ class Preparer:
         keeps_spec = strategy.validates_spec_only and new.get("spec") == old.get("spec")
         spec_key = None if keeps_spec else self._validated.key(strategy, new)
         is_validated = keeps_spec or spec_key in self._validated
-        is_valid = check_update(
-            new,
-            comparable_old,
-            resource,
-            strategy,
-            _structural(served, new, is_validated=is_validated),
-            validate_update(served.type, new, comparable_old),
-            subresource=subresource,
-            is_validated=is_validated,
-            revise=self._revision(served, new, comparable_old, subresource),
-        )
+        try:
+            is_valid = check_update(
+                new,
+                comparable_old,
+                resource,
+                strategy,
+                _structural(served, new, is_validated=is_validated),
+                validate_update(served.type, new, comparable_old),
+                subresource=subresource,
+                is_validated=is_validated,
+                revise=self._revision(served, new, comparable_old, subresource),
+            )
+        except errors.Invalid:
+            self._allocate(resource, old, new, options.dry_run)  # its errors come first
+            raise
         if is_valid and subresource != "status":
             self._validated.add(spec_key)
         set_managed_fields(new, entries, comparable_old)

@@ -77,7 +77,7 @@ class Registry:
     ) -> None:
         self._transactor = transactor
         self._clock = clock
-        self._preparer = Preparer(clock, ids, emulation, ip_families)
+        self._preparer = Preparer(clock, ids, emulation, ip_families, transactor.allocate)
         self._admission = admission or Chain()
 
     def has_admission(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -154,7 +154,7 @@ class Registry:
         `version` is the resourceVersion that was sent; it must be empty, which is checked last.
         """
         charge, resource = attrs.charge, served.resource
-        if (allocated := self._transactor.allocated(resource, None, new)) is not new:
+        if (allocated := self._transactor.allocated(resource, None, new, attrs.dry_run)) is not new:
             attrs = replace(attrs, new=allocated)
 
         async def revalidate() -> None:
@@ -176,6 +176,10 @@ class Registry:
                 review=revalidate,
                 charge=charge,
             )
+        except AlreadyExists:
+            if attrs.user:  # Kubernetes allocates first; the server's own creates may race
+                self._transactor.allocate(resource, None, new, attrs.dry_run)
+            raise
         finally:
             charge.end()
 

@@ -7,7 +7,6 @@ made again. An error based on cached objects is raised only after the store conf
 
 import asyncio
 from collections.abc import Awaitable, Callable, Container, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import field
 from itertools import chain, repeat
 
@@ -140,7 +139,7 @@ class Transactor:
                 unchanged = state.found if isinstance(decision, Leave) else None
                 if unchanged is not None and await self._etcd.is_stale(state.key):
                     decision = Store(unchanged.tree())  # re-encrypt with the newest key
-                transaction = self._transaction(state, decision)
+                transaction = self._transaction(state, decision, dry_run)
                 if charge is not None:
                     _add_charge(transaction, charge)
             except ApiError as error:
@@ -186,12 +185,18 @@ class Transactor:
         transaction = Transaction(guards=dict.fromkeys(puts, 0), puts=puts)
         return isinstance(await self._etcd.commit(transaction), Committed)
 
-    def allocated(self, resource: Resource, old: Json | None, new: Json) -> Json:
+    def allocated(self, resource: Resource, old: Json | None, new: Json, dry_run: bool) -> Json:
         """Return an object with the addresses and ports that its write is going to allocate."""
+        try:
+            return self.allocate(resource, old, new, dry_run)
+        except ApiError:  # the write raises it, once the store has confirmed it
+            return new
+
+    def allocate(self, resource: Resource, old: Json | None, new: Json, dry_run: bool) -> Json:
+        """Like `allocated`, but raises ApiError if the cache says that a value is not available."""
         if _allocates(resource):
             new = orjson.loads(orjson.dumps(new))
-            with suppress(ApiError):  # the write raises it, once the store has confirmed it
-                self.allocation.allocate(old, new, *self._claims())
+            self.allocation.allocate(old, new, *self._claims(), dry_run=dry_run)
         return new
 
     def _claims(self) -> tuple[Container[str], ...]:
@@ -234,7 +239,7 @@ class Transactor:
             elif item is not None:
                 state.taken.add(key)
 
-    def _transaction(self, state: _Observed, decision: Decision) -> Transaction:
+    def _transaction(self, state: _Observed, decision: Decision, dry_run: bool) -> Transaction:
         transaction = Transaction(guards={state.key: state.found.revision if state.found else 0})
         if isinstance(decision, Leave):
             return transaction
@@ -247,7 +252,9 @@ class Transactor:
             old = state.found.tree() if state.found else None
             # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
-            self.allocation.extend(transaction, old, new, *self._claims(), state.taken)
+            self.allocation.extend(
+                transaction, old, new, *self._claims(), state.taken, dry_run=dry_run
+            )
             if new is None:  # as in Kubernetes, its Endpoints are deleted with it
                 key = paths.key(_ENDPOINTS, state.namespace, trees.name_of(old))
                 found = self._caches.of(_ENDPOINTS).get(key)

@@ -103,7 +103,7 @@ class Update:
         new = decision.last if isinstance(decision, Remove) else current
         new = decision.tree if isinstance(decision, Store) else new
         assert new is not None
-        allocated = self._transactor.allocated(served.resource, current, new)
+        allocated = self._transactor.allocated(served.resource, current, new, self._options.dry_run)
         self._review.record(self._viewed(current), self._viewed(allocated))
         self.advice[:] = self._preparer.warnings(served, new, current, self._attrs.subresource)
         self.last = orjson.dumps(new) if is_removed else b""
