@@ -56,7 +56,7 @@ def prepare_metadata_for_create(
     metadata = trees.ensure(obj, "metadata")
     check_version_of_new(trees.text(metadata, "resourceVersion"))
     match_request_namespace(metadata, resource, namespace)
-    for key in (*_DROPPED, *_SERVER_ONLY):
+    for key in _DROPPED:
         metadata.pop(key, None)
     if metadata.get("generateName") and not metadata.get("name"):
         suffix = ids.suffix(names.GENERATED_SUFFIX_LENGTH)
@@ -66,7 +66,10 @@ def prepare_metadata_for_create(
 
 
 def clear_deletion(obj: Json) -> None:
-    """Remove, in place, the marks of a deletion from an object that is being created."""
+    """Remove, in place, the marks of a deletion from an object that is POSTed.
+
+    As in Kubernetes, they stay if an update or an apply creates the object.
+    """
     for key in _SERVER_ONLY:
         trees.members(obj, "metadata").pop(key, None)
 
@@ -98,14 +101,12 @@ def prepare_metadata_for_update(
     metadata, old_metadata = trees.ensure(new, "metadata"), trees.members(old, "metadata")
     match_request_namespace(metadata, resource, namespace)
     match_request_name(metadata, name)
-    check_preconditions(
-        {"uid": metadata.get("uid"), "resourceVersion": named_version(metadata)},
-        old,
-        resource,
-    )
+    check_preconditions({"resourceVersion": named_version(metadata)}, old, resource)
     metadata.pop("managedFields", None)
     metadata.pop("selfLink", None)
-    for key in ("uid", "creationTimestamp", "generation"):
+    if not metadata.get("uid"):
+        keep(metadata, old_metadata, "uid")
+    for key in ("creationTimestamp", "generation"):
         keep(metadata, old_metadata, key)
     if "deletionTimestamp" in old_metadata:
         keep(metadata, old_metadata, "deletionTimestamp")
@@ -141,15 +142,6 @@ def named_version(metadata: Json) -> str:
     """Return the resourceVersion, or "" if it is unset or `0`."""
     version = trees.text(metadata, "resourceVersion")
     return "" if version == "0" else version
-
-
-def take_changed_uid(new: Json, old: Json) -> checks.Found:
-    """Undo a patch's change of the UID, which is no precondition; return the error for it."""
-    uid = trees.text(new, "metadata.uid")
-    if uid in ("", trees.text(old, "metadata.uid")):
-        return ()
-    keep(new["metadata"], old["metadata"], "uid")
-    return [checks.invalid("metadata.uid", uid, checks.IMMUTABLE)]
 
 
 def check_preconditions(

@@ -91,6 +91,8 @@ class Strategy:
     """Status is a subresource: object updates preserve it, and status updates preserve the rest."""
     has_generation: ClassVar[bool] = False
     """`metadata.generation` counts changes of the desired state."""
+    counts_dropped_fields: ClassVar[bool] = False
+    """The generation also counts fields that are dropped because their feature gate is off."""
     has_grace_period: ClassVar[bool] = False
     """A deletion first stores the deletionTimestamp, even if the grace period is 0."""
     status_preserves: ClassVar[tuple[str, ...]] = ()

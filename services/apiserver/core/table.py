@@ -55,6 +55,7 @@ def definitions(strategy: Strategy) -> list[Json]:
             "priority": column.priority,
         }
         for column in strategy.columns
+        if column.name
     ]
 
 

@@ -16,6 +16,7 @@ from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies, table, trees
 from ..core.custom.kind import CustomResource
+from ..core.resource import Strategy
 from ..core.watching.entry import Encoding, Entry
 from ..core.watching.watch_cache import Delivery
 from ..core.writing import versions
@@ -120,6 +121,8 @@ class Renderer:
             result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
         if (column := self._strategy.sort_column) is not None:
             result["rows"].sort(key=lambda row: row["cells"][column])
+        if not result["rows"] and self._strategy.columns is Strategy.columns:
+            result["rows"] = None  # as Kubernetes' default table has it
         return result
 
     async def _partial_list(self, list_result: Listed) -> Json:

@@ -13,6 +13,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.errors import Conflict, Unexplained
 from pybernetes.machinery.json_values import equal
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import entries, fieldsets, managed
 from pybernetes.schema.entries import APPLY, UPDATE, Manager
@@ -35,8 +36,9 @@ _PATCH_OPTIONS: Final = Resource("meta.k8s.io", "v1", "PatchOptions", "patchopti
 class Ownership:
     """Computes the managedFields of any resource."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, release: Release = DEFAULT) -> None:
         self._clock = clock
+        self._owned = frozenset(release.without("owned"))
 
     def created(self, served: ResourceType, new: Json, manager: str) -> list[Json]:
         """Return the managedFields of a new object, before the server adds its own fields.
@@ -44,7 +46,7 @@ class Ownership:
         Entries sent with the object are kept only for fields that this request does not set.
         """
         key = Manager(manager, UPDATE, served.resource.api_version)
-        ignored = _ignored(served, "")
+        ignored = self._ignored(served, "")
         try:
             managers = managed.created(served.type, new, key, self._now(), ignored)
         except ValueError:  # list items without unique keys cannot be attributed
@@ -79,7 +81,7 @@ class Ownership:
                 managers,
                 key,
                 self._now(),
-                ignored=_ignored(served, subresource),
+                ignored=self._ignored(served, subresource),
                 convert=partial(versions.to_version, served),
             )
         return entries.write(managers)
@@ -100,7 +102,7 @@ class Ownership:
         merged.
         """
         key = Manager(manager, APPLY, served.resource.api_version, subresource)
-        ignored = _ignored(served, subresource)
+        ignored = self._ignored(served, subresource)
         managers = entries.read(_entries(live), is_stored=True)
         if not managers and live:
             before = replace(key, name=managed.BEFORE_APPLY, operation=UPDATE)
@@ -134,6 +136,14 @@ class Ownership:
         if manager == client_side.MANAGER:
             tree = client_side.with_last_applied(tree, config)
         return tree, entries.write(after)
+
+    def _ignored(self, served: ResourceType, subresource: str) -> Fields:
+        """Return the fields that a write to this resource or subresource cannot change."""
+        paths = strategies.of(served).unowned(subresource)
+        if self._owned and served.type.handling is None:
+            endpoint = f"{served.resource.plural}/{subresource}".rstrip("/")
+            paths = [path for path in paths if f"{endpoint} {path}" not in self._owned]
+        return _field_set(tuple(paths))
 
     def _now(self) -> str:
         return timestamps.format(self._clock.now())
@@ -187,11 +197,6 @@ def _without_times(managed_fields: list[Json]) -> list[Json]:
 
 def _entries(obj: Json) -> Any:
     return trees.at(obj, "metadata.managedFields")
-
-
-def _ignored(served: ResourceType, subresource: str) -> Fields:
-    """Return the fields that a write to this resource or subresource cannot change."""
-    return _field_set(tuple(strategies.of(served).unowned(subresource)))
 
 
 @cache

@@ -85,7 +85,7 @@ class Preparer:
         self._ip_families = ip_families
         self._emulation = emulation
         self._release = emulation.release if emulation else DEFAULT
-        self.ownership = Ownership(clock)
+        self.ownership = Ownership(clock, self._release)
         self._clock = clock
         self._ids = ids
         self._validated = ValidatedSpecs()
@@ -196,7 +196,8 @@ class Preparer:
             release=self._release,
             ip_families=self._ip_families,
         )
-        self._drop(served, new, old)
+        if not strategy.counts_dropped_fields:
+            self._drop(served, new, old)
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)
         self._drop(served, new, old)
@@ -263,7 +264,7 @@ class Preparer:
         entries: list[Json],
     ) -> Decision:
         metadata = trees.ensure(new, "metadata")
-        if subresource or not strategy.creates_on_update or metadata.get("uid"):
+        if subresource or not strategy.creates_on_update:
             raise errors.not_found(served.resource, name)
         metadata.pop("resourceVersion", None)
         meta.match_request_name(metadata, name)

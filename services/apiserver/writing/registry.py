@@ -111,7 +111,8 @@ class Registry:
         generates = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
         new = tree
         version = trees.ensure(new, "metadata").pop("resourceVersion", None)
-        meta.clear_deletion(new)
+        if entries is None:
+            meta.clear_deletion(new)
         dropped = meta.drop_duplicate_owners(new)
         stages = self._admission.of("create", resource)
         attrs = creation(new, resource, namespace, options)
@@ -309,10 +310,9 @@ class Registry:
         warnings = deletion.warnings(delete_options, resource)
         with warn_on_error(warnings):
             outcome = await write(decide, dry_run=dry_run, review=review.validation)
-        is_removed = outcome.is_removed
-        if not is_removed and deletion.is_removable(
-            orjson.loads(outcome.raw), strategies.of(served)
-        ):
+        is_removed, strategy = outcome.is_removed, strategies.of(served)
+        may_be_due = strategy.has_grace_period and not is_removed
+        if may_be_due and deletion.is_removable(orjson.loads(outcome.raw), strategy):
             is_removed = True
             with partly_done(), suppress(NotFound):  # its node was faster
                 outcome = outcome if dry_run else await write(removing(resource, outcome.raw))

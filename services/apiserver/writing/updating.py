@@ -3,12 +3,11 @@
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/{update,patch}.go.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import orjson
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.entries import APPLY, UPDATE
@@ -56,7 +55,6 @@ class Update:
         self._review = review
         self._is_scale = attrs.subresource == "scale"
         self._entries: list[Json] = []
-        self._uid_errors: Sequence[Cause] = ()
         self._pending: dict[str, Json] = {}
         """Decided objects by resourceVersion, kept while a webhook converts them."""
         self.warnings: list[str] = []
@@ -79,8 +77,6 @@ class Update:
         self.warnings[:] = [*decoded.warnings, *meta.drop_duplicate_owners(new)]
         if old is not None and change.is_patch:
             meta.check_has_name(new, attrs.name)
-            if not self._is_scale:
-                self._uid_errors = meta.take_changed_uid(new, old)
         if change.applied is not None:
             self._entries = list(change.applied)
         else:
@@ -122,20 +118,16 @@ class Update:
             meta.match_request_name(metadata, attrs.name)
             new = scale.apply(old, new, self._served)
             entries = scale.parent_managers(old, entries, self._served)
+        if self._is_scale or not self._change.is_patch:  # a patched UID is invalid instead
+            current = old or {"metadata": {"name": attrs.name}}
+            meta.check_preconditions(
+                {"uid": trees.at(new, "metadata.uid")}, current, attrs.resource
+            )
         operation = UPDATE if self._change.applied is None else APPLY
         place = (self._served, attrs.namespace, attrs.name)
-        causes = list(self._uid_errors)
-        try:
-            decision = self._preparer.replaced(
-                *place, old, new, self._options, attrs.subresource, entries, operation
-            )
-        except errors.Invalid as error:
-            if not causes:
-                raise
-            causes += error.causes
-        if causes:
-            raise errors.invalid(self._served.resource, attrs.name, causes)
-        return decision
+        return self._preparer.replaced(
+            *place, old, new, self._options, attrs.subresource, entries, operation
+        )
 
     def _viewed(self, obj: Json | None) -> Json | None:
         """Return the object as validating plugins see it."""

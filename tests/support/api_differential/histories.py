@@ -27,6 +27,23 @@ _DELETE_OPTIONS = (
     *({"propagationPolicy": policy} for policy in ("Foreground", "Orphan", "Background")),
     *({"orphanDependents": False}, {"preconditions": {"uid": "a"}}, {"kind": "Options"}),
 )
+_SERVICE_EDITS = (
+    *((("spec", "type"), each) for each in ("NodePort", "LoadBalancer", "ClusterIP") * 3),
+    (("spec",), {"type": "ExternalName", "externalName": "a.example.com"}),
+    (
+        ("spec",),
+        {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"port": 80}]},
+    ),
+    (("spec", "externalTrafficPolicy"), "Local"),
+    (("spec", "ports", 0, "nodePort"), 30001),
+    *((("spec", "ports", 0, "port"), each) for each in (80, 81)),
+    *((("spec", "ports", 0, "protocol"), each) for each in ("TCP", "UDP")),
+    *(
+        (("spec", "ports"), [{"name": "a", "port": 80}, {"name": "b", **second}])
+        for second in ({"port": 81}, {"port": 80, "protocol": "UDP"})
+    ),
+)
+"""Changes that mostly leave a Service valid, and make the server allocate or release."""
 _BACKDATE = [
     {"op": "add", "path": "/metadata/managedFields/0/time", "value": OLD_TIME},
     {"op": "add", "path": "/metadata/annotations", "value": {"a": "a"}},
@@ -79,6 +96,8 @@ def generate(seed: int) -> tuple[Kind, list[Step]]:
 
 def _created(kind: Kind, manifest: Json, random: Random) -> Step:
     edits = tuple(edit_of(kind.type, manifest, random) for _ in range(random.choice((1, 1, 2))))
+    if kind.name == "Service" and random.random() < 0.5:
+        edits = (Edit(*random.choice(_SERVICE_EDITS)), *edits[1:])
     if kind.is_stored and random.random() < 0.1:
         edits += (Edit(("metadata", "name"), REMOVE), Edit(("metadata", "generateName"), "a-"))
         return Step("create", manifest, edits, query={"dryRun": "All"})
@@ -103,6 +122,8 @@ def _step(kind: Kind, manifest: Json, random: Random) -> tuple[Step, Json]:
         edit = Edit(("spec", "ephemeralContainers", 0), {"name": random.choice("ab"), "image": "a"})
     if part == "resize" and random.random() < 0.7:
         edit = _resize(type_, random)
+    if kind.name == "Service" and not part and random.random() < 0.6:
+        edit = Edit(*random.choice(_SERVICE_EDITS))
     edited = manifest if part == "scale" else edit.applied(body)
     if verb == "json":
         operation = "remove" if edit.value == REMOVE else random.choice(("add", "add", "replace"))

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from . import known_workloads
+from . import known_network_storage, known_workloads
 from .histories import Step
 from .kinds import Json, Kind
 
@@ -19,6 +19,8 @@ def is_intended(kind: Kind, ours: Json, real: Json) -> bool:
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     """Whether a known difference leaves the servers with different objects; the history ends."""
     if known_workloads.diverges(kind, step, ours, real):
+        return True
+    if known_network_storage.diverges(kind, step, ours, real):
         return True
     # Row "Scale"
     entries = real["body"].get("metadata", {}).get("managedFields", [])
@@ -39,6 +41,7 @@ def comparable(kind: Kind, seen: Json) -> Json:
         body.pop("message", "")
         if details := body.get("details"):
             causes = {f"{it.get('field')} {it.get('reason')}" for it in details.get("causes", ())}
+            causes = known_network_storage.comparable_causes(kind, causes)
             body["details"] = {**details, "causes": " | ".join(sorted(causes))}
     for column in body.get("columnDefinitions", ()):
         del column["description"]  # row "Descriptions"

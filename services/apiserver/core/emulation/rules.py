@@ -93,6 +93,11 @@ def _only(key: str, *values: str) -> Rule:
     return lambda part, path: iter(checks.one_of(f"{path}.{key}", part.get(key), values))
 
 
+def _match_attribute(constraint: Json, path: str) -> Causes:
+    if not constraint.keys() & {"matchAttribute", "distinctAttribute"}:
+        yield checks.required(f"{path}.matchAttribute")
+
+
 def _quota_scopes(spec: Json, path: str) -> Causes:
     if _SCOPE in trees.items(spec, "scopes"):
         yield checks.invalid(f"{path}.scopes", spec["scopes"], "unsupported scope")
@@ -170,6 +175,7 @@ def _init_container_resize(new: Json, old: Json) -> Causes:
 RULES: Final[Mapping[str, tuple[str, Rule]]] = {
     "backend_name": ("networking.v1.IngressServiceBackend", _name_at("name")),
     "device_taint_effects": ("resource.v1.DeviceTaint", _only("effect", "NoExecute", "NoSchedule")),
+    "match_attribute": ("resource.v1.DeviceConstraint", _match_attribute),
     "quota_scopes": ("core.v1.ResourceQuotaSpec", _quota_scopes),
     "restart_all_containers": ("core.v1.PodSpec", _restart_all_containers),
     "restart_policies": ("core.v1.PodSpec", _restart_policies),

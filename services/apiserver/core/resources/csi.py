@@ -14,6 +14,7 @@ from ..columns import Column
 from ..resource import OBJECT_METADATA, Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
+from .persistentvolumes import validate_inline_spec
 
 NODE_ID_LENGTH_MAX: Final = 256
 METADATA_BYTES_MAX: Final = 256 * 1024
@@ -60,6 +61,8 @@ class VolumeAttachments(Strategy):
             yield checks.required(
                 "spec.source.persistentVolumeName", "must specify non empty persistentVolumeName"
             )
+        elif inline is not None:
+            yield from validate_inline_spec(inline, "spec.source.inlineVolumeSpec")
         yield from checks.named("spec.nodeName", spec.get("nodeName"), names.dns1123_subdomain)
         if name is not None:
             field = "spec.source.persistentVolumeName"
@@ -131,11 +134,13 @@ class CsiDrivers(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate fsGroupPolicy, token requests, lifecycle modes and the update period."""
         spec = trees.members(obj, "spec")
-        yield from checks.one_of("spec.fsGroupPolicy", spec.get("fsGroupPolicy"), _GROUP_POLICIES)
+        yield from checks.unset_or_one_of(
+            "spec.fsGroupPolicy", spec.get("fsGroupPolicy"), _GROUP_POLICIES
+        )
         requests = trees.items(spec, "tokenRequests")
         yield from _tokens(requests)
         for mode in trees.items(spec, "volumeLifecycleModes"):
-            yield from checks.one_of("spec.volumeLifecycleModes", mode, _LIFECYCLES)
+            yield from checks.unset_or_one_of("spec.volumeLifecycleModes", mode, _LIFECYCLES)
         period = spec.get("nodeAllocatableUpdatePeriodSeconds")
         if period is not None and period < UPDATE_PERIOD_S_MIN:
             yield checks.invalid(

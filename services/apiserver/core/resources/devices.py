@@ -29,6 +29,7 @@ _CONFIG_SOURCES: Final = ("FromClaim", "FromClass")
 class DeviceClasses(Strategy):
     """resource.k8s.io/v1 DeviceClass."""
 
+    skips_schema_validation = True
     has_generation = True
     columns = (cols.NAME, cols.AGE)
 
@@ -46,6 +47,7 @@ class DeviceClasses(Strategy):
 class ResourceClaims(Strategy):
     """resource.k8s.io/v1 ResourceClaim."""
 
+    skips_schema_validation = True
     has_status = True
     status_preserves = OBJECT_METADATA
     columns = (
@@ -72,7 +74,7 @@ class ResourceClaims(Strategy):
             if not status["devices"]:
                 del status["devices"]
 
-    def validate(self, obj: Json) -> Causes:
+    def validate_create(self, obj: Json) -> Causes:
         """Validate the device requests."""
         yield from device_rules.claim("spec", trees.members(obj, "spec"))
 
@@ -101,30 +103,39 @@ class ResourceClaims(Strategy):
             yield from checks.immutable("status.allocation", allocation, old_allocation)
         elif allocation is not None:
             yield from _validate_allocation(new)
-        devices = _allocated_devices(new)
+        devices, seen = _allocated_devices(new), set()
         for path, device_status in trees.indexed(new, "status.devices"):
-            if _identity(device_status) not in devices:
-                device_id = "/".join(filter(None, _identity(device_status)))
+            identity = _identity(device_status)
+            device_id = "/".join(filter(None, identity))
+            yield from device_rules.identity(path, device_status)
+            if identity not in devices:
                 yield checks.invalid(path, device_id, "must be an allocated device in the claim")
             yield from _validate_device_status(path, device_status)
+            if identity in seen:
+                yield checks.duplicate(path, device_id)
+            seen.add(identity)
 
 
 class ResourceClaimTemplates(Strategy):
     """resource.k8s.io/v1 ResourceClaimTemplate."""
 
+    skips_schema_validation = True
     columns = (cols.NAME, cols.AGE)
 
     def default(self, obj: Json) -> None:
         """Apply the ResourceClaim defaults to the template."""
         _default_requests(trees.members(obj, "spec.spec"))
 
-    def validate(self, obj: Json) -> Causes:
+    def validate_create(self, obj: Json) -> Causes:
         """Validate the template's metadata and ResourceClaim spec."""
         template = trees.members(obj, "spec")
         yield from checks.labels("spec.metadata.labels", trees.labels_of(template))
         yield from checks.annotation_keys(
             "spec.metadata.annotations", trees.annotations_of(template)
         )
+        for key in trees.without(trees.members(template, "metadata"), "labels", "annotations"):
+            name = "uID" if key == "uid" else key  # as Kubernetes spells it
+            yield checks.forbidden(f"spec.metadata.{name}", "cannot be set")
         yield from device_rules.claim("spec.spec", trees.members(template, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:

@@ -66,7 +66,9 @@ class PodDisruptionBudgets(Strategy):
         )
         yield from checks.label_selector("spec.selector", spec.get("selector"))
         policy = spec.get("unhealthyPodEvictionPolicy")
-        yield from checks.one_of("spec.unhealthyPodEvictionPolicy", policy, _EVICTION_POLICIES)
+        yield from checks.unset_or_one_of(
+            "spec.unhealthyPodEvictionPolicy", policy, _EVICTION_POLICIES
+        )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the conditions and pod counts of a status update."""

@@ -31,10 +31,10 @@ _TOPOLOGY: Final = "deprecatedTopology"
 
 def _ports(endpoint_slice: Json) -> str:
     texts = [
-        str(port.get("port") or port.get("name") or "*")
+        str(port.get("port", port.get("name", "*")))
         for port in trees.items(endpoint_slice, "ports")
     ]
-    return cols.first_few(texts, cols.UNSET)
+    return cols.first_few(texts, "") or cols.UNSET
 
 
 def _addresses(endpoint_slice: Json) -> str:
@@ -51,6 +51,7 @@ class EndpointSlices(Strategy):
 
     skips_schema_validation = True
     has_generation = True
+    counts_dropped_fields = True
     columns = (
         cols.NAME,
         cols.at("AddressType", "addressType"),
@@ -81,19 +82,23 @@ class EndpointSlices(Strategy):
         return super().desired_state(obj) | {"labels": trees.labels_of(obj)}
 
     def validate(self, obj: Json) -> Causes:
-        """Validate the addressType, ports and endpoints."""
-        type_ = trees.text(obj, "addressType")
-        yield from checks.required_one_of("addressType", type_, _ADDRESS_TYPES)
+        """Validate the addressType and ports."""
+        yield from checks.required_one_of("addressType", obj.get("addressType"), _ADDRESS_TYPES)
         yield from _slice_ports(obj)
+
+    def validate_create(self, obj: Json) -> Causes:
+        """Validate the endpoints."""
         count = len(trees.items(obj, "endpoints"))
         if count > ENDPOINTS_MAX:
             yield checks.too_many("endpoints", count, ENDPOINTS_MAX)
             return
         for path, endpoint in trees.indexed(obj, "endpoints"):
-            yield from _endpoint(path, endpoint, type_)
+            yield from _endpoint(path, endpoint, trees.text(obj, "addressType"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The addressType is immutable."""
+        """Validate the endpoints if they change. The addressType is immutable."""
+        if new.get("endpoints") != old.get("endpoints"):
+            yield from checks.introduced(self.validate_create, new, old)
         yield from checks.immutable("addressType", new.get("addressType"), old.get("addressType"))
 
 
@@ -192,8 +197,12 @@ def _endpoints(endpoints: Json) -> str:
     for subset in trees.items(endpoints, "subsets"):
         hosts = [address.get("ip") or "" for address in subset.get("addresses") or ()]
         ports = [port.get("port") for port in subset.get("ports") or ()]
-        texts += [f"{host}:{port}" for port in ports for host in hosts] or hosts
-    return cols.first_few(texts, cols.NONE)
+        texts += [
+            f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+            for port in ports
+            for host in hosts
+        ] or hosts
+    return cols.first_few(texts, "" if endpoints.get("subsets") else cols.NONE)
 
 
 class Endpoints(Strategy):

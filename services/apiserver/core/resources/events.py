@@ -53,7 +53,9 @@ def _first_seen(event: Json, now: datetime) -> str:
 
 
 def _last_seen(event: Json, now: datetime) -> str:
-    last = trees.text(event, "series.lastObservedTime") or trees.text(event, "lastTimestamp")
+    if event.get("series") is not None:
+        return cols.age(trees.text(event, "series.lastObservedTime"), now)
+    last = trees.text(event, "lastTimestamp")
     return cols.age(last, now) if last else _first_seen(event, now)
 
 

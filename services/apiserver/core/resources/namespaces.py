@@ -1,6 +1,6 @@
 """v1 Namespace. Source: Kubernetes pkg/registry/core/namespace/strategy.go."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
 from pybernetes.machinery import names, well_known
@@ -42,23 +42,13 @@ class Namespaces(Strategy):
             finalizers.append(FINALIZER)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Only the `finalize` subresource may change spec.finalizers, and it changes
-        nothing else.
-        """
-        if ctx.subresource == "finalize":
-            finalizers = trees.items(new, "spec.finalizers")
-            metadata = new.get("metadata") or {}
-            for key in [key for key in new if key not in ("apiVersion", "kind")]:
-                del new[key]
-            new.update(trees.without(old, "apiVersion", "kind"))
-            new["metadata"] = {
-                **trees.members(old, "metadata"),
-                "resourceVersion": metadata.get("resourceVersion", ""),
-            }
-            new["spec"] = {**trees.members(old, "spec"), "finalizers": finalizers}
-            return
+        """Only the `finalize` subresource may change spec.finalizers."""
         super().prepare_for_update(new, old, ctx)
-        keep(trees.ensure(new, "spec"), trees.members(old, "spec"), "finalizers")
+        if ctx.subresource != "finalize":
+            keep(trees.ensure(new, "spec"), trees.members(old, "spec"), "finalizers")
+
+    def unowned(self, subresource: str) -> Sequence[str]:
+        return ("spec",) if subresource == "status" else ("status",)
 
     def validate_metadata(self, obj: Json) -> Causes:
         return rollbacks.validate_settings(obj)

@@ -3,6 +3,7 @@
 Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 """
 
+from dataclasses import replace
 from ipaddress import ip_network
 from typing import Final
 
@@ -11,12 +12,13 @@ from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import trees
-from ..resource import OBJECT_METADATA, Strategy
+from ..resource import OBJECT_METADATA, Context, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
 
 _DIRECTIONS: Final = (("ingress", "from"), ("egress", "to"))
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
+_STATUS_WIPING: Final = "ServiceCIDRStatusFieldWiping"
 _POLICY_TYPES: Final = ("Ingress", "Egress")
 
 
@@ -63,7 +65,7 @@ class NetworkPolicies(Strategy):
 
 def _port(field: str, entry: Json) -> Causes:
     port, last = entry.get("port"), entry.get("endPort")
-    yield from checks.one_of(f"{field}.protocol", entry.get("protocol"), _PROTOCOLS)
+    yield from checks.unset_or_one_of(f"{field}.protocol", entry.get("protocol"), _PROTOCOLS)
     if isinstance(port, int):
         yield from checks.port(f"{field}.port", port)
         if last is not None:
@@ -144,7 +146,13 @@ class IpAddresses(Strategy):
     columns = (
         cols.NAME,
         cols.computed("ParentRef", _parent, "The object that the address is allocated to."),
+        replace(cols.AGE, name=""),  # Kubernetes has this cell, but no column for it
     )
+
+    def default(self, obj: Json) -> None:
+        """A generated name gets no suffix."""
+        if not trees.name_of(obj) and (prefix := trees.text(obj, "metadata.generateName")):
+            obj["metadata"]["name"] = prefix
 
     def validate(self, obj: Json) -> Causes:
         """Require a valid parentRef."""
@@ -186,7 +194,15 @@ class ServiceCidrs(Strategy):
         cols.AGE,
     )
 
-    def validate(self, obj: Json) -> Causes:
+    def prepare_for_create(self, obj: Json, ctx: Context) -> None:
+        if not ctx.release.disables(_STATUS_WIPING):
+            super().prepare_for_create(obj, ctx)
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        if ctx.subresource or not ctx.release.disables(_STATUS_WIPING):
+            super().prepare_for_update(new, old, ctx)
+
+    def validate_create(self, obj: Json) -> Causes:
         """Require one CIDR, or one per IP family."""
         field, cidrs = "spec.cidrs", trees.items(obj, "spec.cidrs")
         if not cidrs:
@@ -217,3 +233,5 @@ class ServiceCidrs(Strategy):
             return
         for index, cidr in enumerate(before):
             yield from checks.immutable(f"{field}[{index}]", after[index], cidr)
+        if len(after) > len(before):
+            yield from self.validate_create(new)

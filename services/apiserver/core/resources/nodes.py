@@ -118,6 +118,8 @@ class Nodes(Strategy):
                 yield Cause(path, duplicate.reason, text)
             seen.add((key, effect))
         yield from _validate_resources(obj)
+        swap = trees.at(obj, "status.nodeInfo.swap.capacity")
+        yield from checks.positive("metadata.nodeSwapStatus.capacity", swap)
         cidrs = trees.items(obj, "spec.podCIDRs")
         for path, pod_cidr in trees.indexed(obj, "spec.podCIDRs"):
             yield from ips.cidr(path, pod_cidr)

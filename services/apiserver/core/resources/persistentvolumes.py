@@ -12,7 +12,7 @@ from pybernetes.machinery import names, quantity, timestamps, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import Context, Strategy
+from ..resource import Context, Strategy, keep
 from ..rules import checks, diffs
 from ..rules.checks import Causes
 from . import volume_columns
@@ -70,10 +70,12 @@ class PersistentVolumes(Strategy):
         """Also set lastPhaseTransitionTime if a status update changes the phase."""
         super().prepare_for_update(new, old, ctx)
         status, before = new.get("status") or {}, trees.members(old, "status")
-        if ctx.subresource != "status" or status.get(_TRANSITION_TIME) != before.get(
-            _TRANSITION_TIME
+        if ctx.subresource != "status" or status.get(_TRANSITION_TIME) not in (
+            None,
+            before.get(_TRANSITION_TIME),
         ):
             return
+        keep(status, before, _TRANSITION_TIME)
         if status.get("phase") != before.get("phase"):
             status[_TRANSITION_TIME] = timestamps.format(ctx.now)
 
@@ -98,7 +100,7 @@ class PersistentVolumes(Strategy):
                 yield checks.required(path, "must specify required node constraints")
             else:
                 yield from validate_node_selector(required, path)
-        yield from _validate_source(spec)
+        yield from _validate_source(spec, "spec")
         if policy == "Recycle" and _is_root(trees.text(spec, "hostPath.path")):
             text = "may not be 'recycle' for a hostPath mount of '/'"
             yield checks.forbidden("spec.persistentVolumeReclaimPolicy", text)
@@ -147,27 +149,55 @@ def _validate_capacity(capacity: Json, field: str) -> Causes:
             yield checks.invalid(f"{field}[{name}]", str(amount), "must be greater than zero")
 
 
-def _validate_source(spec: Json) -> Causes:
+def validate_inline_spec(spec: Json, field: str) -> Causes:
+    """Validate the inlineVolumeSpec of a VolumeAttachment."""
+    context = "in the context of inline volumes"
+    for key in ("claimRef", "capacity", "nodeAffinity", "storageClassName"):
+        if spec.get(key) is not None:
+            yield checks.forbidden(f"{field}.{key}", f"may not be specified {context}")
+    if spec.get("csi") is None:
+        yield checks.required(f"{field}.csi", f"has to be specified {context}")
+    if not spec.get("accessModes"):
+        yield checks.required(f"{field}.accessModes")
+    yield from validate_access_modes(spec, field)
+    for key, only, text in (
+        ("persistentVolumeReclaimPolicy", "Retain", "may only be"),
+        ("volumeMode", "Filesystem", "may not specify volumeMode other than"),
+    ):
+        if spec.get(key, only) != only:
+            yield checks.forbidden(f"{field}.{key}", f"{text} {only} {context}")
+    yield from _validate_source(spec, field)
+
+
+def _validate_source(spec: Json, path: str) -> Causes:
     source_kinds = [kind for kind in KINDS if spec.get(kind) is not None]
     if not source_kinds:
-        yield checks.required("spec", sources.NONE)
-        return
-    first = source_kinds[0]
-    source, field = spec[first], f"spec.{first}"
-    if first == "gcePersistentDisk":
-        field = "spec.persistentDisk"
-    yield from sources.validate_source(first, source, field)
-    yield from sources.validate_secret(source, field, *_SECRET_KEYS.get(first, ()))
-    if first == "csi":
+        yield checks.required(path, sources.NONE)
+    for index, kind in enumerate(source_kinds):
+        if index and kind != "flexVolume":
+            name = "cephFS" if kind == "cephfs" else kind
+            yield checks.forbidden(f"{path}.{name}", sources.MORE_THAN_ONE)
+        else:
+            yield from _validate_kind(spec, kind, path)
+
+
+def _validate_kind(spec: Json, kind: str, path: str) -> Causes:
+    source = spec[kind]
+    field = f"{path}.{'persistentDisk' if kind == 'gcePersistentDisk' else kind}"
+    yield from sources.validate_source(kind, source, field)
+    yield from sources.validate_secret(source, field, *_SECRET_KEYS.get(kind, ()))
+    if kind == "csi":
         yield from _validate_csi(source, field)
-    elif first == "local":
-        yield from _validate_local(spec, source.get("path") or "")
-    elif first == "azureFile" and source.get("secretNamespace") == "":
+    elif kind == "local":
+        if not source.get("path"):
+            yield checks.required(f"{field}.path")
+        yield from checks.no_backsteps(f"{field}.path", source.get("path") or "")
+        if spec.get("nodeAffinity") is None:
+            yield checks.required(f"{path}.nodeAffinity", "Local volume requires node affinity")
+    elif kind == "azureFile" and source.get("secretNamespace") == "":
         yield checks.required(f"{field}.secretNamespace")
-    elif first == "glusterfs" and (namespace := source.get("endpointsNamespace")) is not None:
+    elif kind == "glusterfs" and (namespace := source.get("endpointsNamespace")) is not None:
         yield from checks.named(f"{field}.endpointsNamespace", namespace, names.dns1123_label)
-    for extra in source_kinds[1:]:
-        yield checks.forbidden(f"spec.{extra}", sources.MORE_THAN_ONE)
 
 
 def _validate_csi(source: Json, field: str) -> Causes:
@@ -180,14 +210,6 @@ def _validate_csi(source: Json, field: str) -> Causes:
             name, namespace = secret.get("name"), secret.get("namespace")
             yield from checks.required_name(f"{path}.name", name, names.dns1123_subdomain)
             yield from checks.required_name(f"{path}.namespace", namespace, names.dns1123_label)
-
-
-def _validate_local(spec: Json, path: str) -> Causes:
-    if not path:
-        yield checks.required("spec.local.path")
-    yield from checks.no_backsteps("spec.local.path", path)
-    if spec.get("nodeAffinity") is None:
-        yield checks.required("spec.nodeAffinity", "Local volume requires node affinity")
 
 
 def _is_root(path: str) -> bool:

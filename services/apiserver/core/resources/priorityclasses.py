@@ -41,7 +41,7 @@ class PriorityClasses(Strategy):
         """Return nothing, so that the generation never increments."""
         return {}
 
-    def validate(self, obj: Json) -> Causes:
+    def validate_create(self, obj: Json) -> Causes:
         """Reserve the `system-` prefix and the highest values for the system classes."""
         name, value = trees.name_of(obj), trees.count(obj, "value")
         if name.startswith(_SYSTEM_PREFIX):

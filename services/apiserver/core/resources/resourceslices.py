@@ -37,7 +37,9 @@ _VERSION: Final = re.compile(
 class ResourceSlices(Strategy):
     """resource.k8s.io/v1 ResourceSlice."""
 
+    skips_schema_validation = True
     has_generation = True
+    counts_dropped_fields = True
     field_paths: ClassVar[Mapping[str, str]] = {
         path: path for path in ("metadata.name", "spec.driver", "spec.nodeName")
     }
@@ -116,7 +118,7 @@ def _node_selection(spec: Json) -> Causes:
     if spec.get("nodeSelector") is not None and len(terms) != 1:
         field = "spec.nodeSelector.nodeSelectorTerms"
         yield checks.invalid(field, terms, "must have exactly one node selector term")
-    set_fields = [f"`{key}`" for key in _NODE_SELECTIONS if spec.get(key)]
+    set_fields = [f"`{key}`" for key in _NODE_SELECTIONS if spec.get(key) or spec.get(key) == {}]
     detail = f"exactly one of {', '.join(f'`{key}`' for key in _NODE_SELECTIONS)} is required"
     if not set_fields:
         yield checks.required("spec", detail)
@@ -145,7 +147,9 @@ def _device(path: str, device: Json, *, per_device: bool) -> Causes:
     consumed = trees.items(device, "consumesCounters")
     yield from device_amounts.consumptions(f"{path}.consumesCounters", consumed)
     yield from device_rules.bindings(path, device)
-    set_fields = [f"`{key}`" for key in _DEVICE_NODE_SELECTIONS if device.get(key)]
+    set_fields = [
+        f"`{key}`" for key in _DEVICE_NODE_SELECTIONS if device.get(key) or device.get(key) == {}
+    ]
     if per_device and len(set_fields) != 1:
         detail = (
             "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
@@ -157,7 +161,7 @@ def _device(path: str, device: Json, *, per_device: bool) -> Causes:
             if set_fields
             else checks.required(path, detail)
         )
-    elif set_fields and not per_device:
+    elif not per_device and device.keys() & _DEVICE_NODE_SELECTIONS:
         yield checks.invalid(
             path,
             None,

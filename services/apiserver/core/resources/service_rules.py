@@ -93,9 +93,9 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     are_headless = (is_headless(new), is_headless(old))
     if "ExternalName" not in kinds and not any(validate_addresses(trees.members(new, "spec"))):
         if are_headless != (True, True):
-            yield from _validate_dual_stack_update(new, old, "clusterIPs", "clusterIP")
+            yield from _validate_dual_stack_update(new, old, "clusterIPs")
         if not any(are_headless):
-            yield from _validate_dual_stack_update(new, old, "ipFamilies", "ipFamily")
+            yield from _validate_dual_stack_update(new, old, "ipFamilies")
     if kinds == ("LoadBalancer", "LoadBalancer"):
         after, before = (trees.at(each, "spec.loadBalancerClass") for each in (new, old))
         if after != before:
@@ -123,7 +123,7 @@ def validate_balancer_status(service: Json) -> Causes:
             text = "may not be specified when `ip` is not set"
             yield checks.forbidden(f"{field}.ipMode", text)
         elif mode is not None:
-            yield from _unset_or_one_of(f"{field}.ipMode", mode, ("Proxy", "VIP"))
+            yield from checks.unset_or_one_of(f"{field}.ipMode", mode, ("Proxy", "VIP"))
         if host:
             yield from checks.named(f"{field}.hostname", host, names.dns1123_subdomain)
             yield from ips.not_an_address(f"{field}.hostname", host)
@@ -179,7 +179,9 @@ def validate_addresses(spec: Json) -> Causes:
             yield checks.not_supported(f"spec.ipFamilies[{index}]", family, FAMILIES)
         if family in families[:index]:
             yield checks.duplicate(f"spec.ipFamilies[{index}]", family)
-    yield from _unset_or_one_of("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES)
+    yield from checks.unset_or_one_of(
+        "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES
+    )
     errors = list(_malformed(cluster_ips, field))
     yield from errors
     if len(cluster_ips) > _ADDRESSES_MAX:
@@ -271,15 +273,14 @@ def _validate_traffic(service: Json) -> Causes:
         ("internalTrafficPolicy", POLICIES),
         ("trafficDistribution", _DISTRIBUTIONS),
     ):
-        yield from _unset_or_one_of(f"spec.{key}", spec.get(key), supported)
+        yield from checks.unset_or_one_of(f"spec.{key}", spec.get(key), supported)
 
 
-def _unset_or_one_of(field: str, value: str | None, supported: Sequence[str]) -> Causes:
-    if value is not None and value not in supported:
-        yield checks.not_supported(field, value, supported)
-
-
-def _validate_dual_stack_update(new: Json, old: Json, key: str, single: str) -> Causes:
+def _validate_dual_stack_update(
+    new: Json,
+    old: Json,
+    key: str,
+) -> Causes:
     """Values are immutable, but a secondary one may be added or released."""
     field = f"spec.{key}"
     after, before = trees.items(new, field), trees.items(old, field)
@@ -289,8 +290,8 @@ def _validate_dual_stack_update(new: Json, old: Json, key: str, single: str) -> 
                 at = index if key == "clusterIPs" else 0
                 yield checks.invalid(f"{field}[{at}]", after, _IMMUTABLE_ONCE_SET)
         return
-    if before and not after:
-        yield checks.invalid(f"{field}[0]", after, f"primary {single} can not be unset")
+    if before and not after and key == "clusterIPs":
+        yield checks.invalid(f"{field}[0]", after, "primary clusterIP can not be unset")
     if before and after and after[0] != before[0]:
         yield checks.invalid(
             f"{field}[0]", trees.items(new, "spec.clusterIPs"), _IMMUTABLE_ONCE_SET

@@ -132,8 +132,6 @@ class Services(Strategy):
             spec.setdefault("externalTrafficPolicy", "Cluster")
         if kind != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
-        elif spec.get("internalTrafficPolicy") in POLICIES:
-            del spec["internalTrafficPolicy"]
         if kind == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
             for entry in trees.items(obj, "status.loadBalancer.ingress"):
@@ -146,6 +144,7 @@ class Services(Strategy):
         spec = trees.ensure(obj, "spec")
         if spec.get("clusterIP") and not spec.get("clusterIPs"):
             spec["clusterIPs"] = [spec["clusterIP"]]
+        _drop_internal_policy(obj)
         _default_families(obj, {}, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
@@ -164,6 +163,7 @@ class Services(Strategy):
                 keep(spec, old_spec, "ipFamilyPolicy")
         _sync_cluster_ips(spec, old_spec)
         _drop_disabled_fields(new, old)
+        _drop_internal_policy(new)
         if needs_node_ports(new) and needs_node_ports(old):
             _keep_node_ports(new, old)
         if has_health_port(new) and has_health_port(old) and not spec.get("healthCheckNodePort"):
@@ -209,6 +209,13 @@ def _drop_disabled_fields(new: Json, old: Json) -> None:
     for key in obsolete:
         if spec.get(key) == old_spec.get(key):
             spec.pop(key, None)
+
+
+def _drop_internal_policy(service: Json) -> None:
+    """Differs: Kubernetes stores the field of an ExternalName Service, and hides it on reads."""
+    spec = trees.members(service, "spec")
+    if type_of(service) == "ExternalName" and spec.get("internalTrafficPolicy") in POLICIES:
+        del spec["internalTrafficPolicy"]
 
 
 def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:

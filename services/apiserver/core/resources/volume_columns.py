@@ -69,7 +69,7 @@ CLAIMS = (
     cols.at("Volume", "spec.volumeName"),
     cols.computed(
         "Capacity",
-        lambda obj: _if_bound(obj, trees.text(obj, "status.capacity.storage")),
+        lambda obj: _if_bound(obj, trees.text(obj, "status.capacity.storage") or "0"),
         "Capacity of the bound volume.",
     ),
     cols.computed(

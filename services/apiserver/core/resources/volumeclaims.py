@@ -63,7 +63,7 @@ class PersistentVolumeClaims(Strategy):
             yield from checks.introduced(_validate_status, new, old)
             return
         after, before = dict(trees.members(new, "spec")), dict(trees.members(old, "spec"))
-        mode, size = after.get("volumeMode"), trees.text(new, _SIZE)
+        mode, size = after.get("volumeMode"), trees.text(new, _SIZE) or "0"
         if not before.get("volumeName"):
             before["volumeName"] = after.get("volumeName", "")
             after.setdefault("volumeName", "")
@@ -74,7 +74,7 @@ class PersistentVolumeClaims(Strategy):
                 spec.pop(_ATTRIBUTES, None)
         if after != before:
             yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(before, after)}")
-        if _shrinks(size, trees.text(old, _SIZE)):
+        if quantity.parse(size) < quantity.parse(trees.text(old, _SIZE) or "0"):
             capacity = trees.text(old, "status.capacity.storage") or "0"
             if quantity.parse(size) <= quantity.parse(capacity):
                 yield checks.forbidden(_SIZE, "field can not be less than status.capacity")
@@ -164,19 +164,22 @@ def _validate_sources(spec: Json, field: str) -> Causes:
     if new.get("namespace"):
         text = "may not be specified when dataSourceRef.namespace is specified"
         yield checks.invalid(field, {}, text)
-    elif any((old.get(key) or "") != (new.get(key) or "") for key in ("apiGroup", "kind", "name")):
+    elif any(old.get(key) != new.get(key) for key in ("apiGroup", "kind", "name")):
         yield checks.invalid(field, {}, "must match dataSourceRef")
 
 
 def is_dropped_source(source: Any) -> bool:
     """Whether a new PVC's dataSource is of a kind that only dataSourceRef supports."""
-    return bool(source) and (source.get("apiGroup") or "", source.get("kind")) not in _OLD_SOURCES
+    return (
+        source is not None
+        and (source.get("apiGroup") or "", source.get("kind")) not in _OLD_SOURCES
+    )
 
 
 def _sync_data_sources(spec: Json, before: Any) -> None:
     """Sync dataSource and dataSourceRef. dataSource only supports PVCs and VolumeSnapshots."""
     old, new = spec.get("dataSource"), spec.get("dataSourceRef")
-    if before is None and is_dropped_source(old):
+    if before is None and new is None and is_dropped_source(old):
         spec.pop("dataSource")
         old = None
     if old and not new:
@@ -208,7 +211,3 @@ def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
 def _without_size(resources: Json) -> Json:
     requests = trees.without(trees.members(resources, "requests"), "storage")
     return {**resources, "requests": requests}
-
-
-def _shrinks(size: str, before: str) -> bool:
-    return bool(size and before) and quantity.parse(size) < quantity.parse(before)

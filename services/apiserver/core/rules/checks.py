@@ -123,6 +123,11 @@ def one_of(field: str, value: Any, supported: Iterable[str]) -> Found:
     return ()
 
 
+def unset_or_one_of(field: str, value: str | None, supported: Sequence[str]) -> Found:
+    """Like `one_of`, for a field in which an empty string counts as set."""
+    return () if value is None or value in supported else [not_supported(field, value, supported)]
+
+
 def required_one_of(field: str, value: Any, supported: Iterable[str]) -> Found:
     """Require a string to be set to one of the supported values."""
     return one_of(field, value, supported) if value else [required(field)]
@@ -161,6 +166,7 @@ def driver(field: str, name: str) -> Causes:
     """Validate a CSI or DRA driver name: a short, case-insensitive DNS subdomain."""
     if not name:
         yield required(field)
+        return
     yield from at_most_bytes(field, name, DRIVER_BYTES_MAX)
     for message in names.dns1123_subdomain(name.lower()):
         yield invalid(field, name, message)

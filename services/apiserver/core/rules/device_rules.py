@@ -3,6 +3,7 @@
 Source: Kubernetes pkg/apis/resource/validation.
 """
 
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -17,10 +18,10 @@ REQUESTS_MAX: Final = 32
 """Maximum number of requests per ResourceClaim; also of constraints, configs and selectors."""
 ALTERNATIVES_MAX: Final = 8
 EXPRESSION_BYTES_MAX: Final = 10 * 1024
-DOMAIN_BYTES_MAX: Final = 63
 ID_BYTES_MAX: Final = 32
 CONDITIONS_MAX: Final = 4
 
+_UUID: Final = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _MODES: Final = ("All", "ExactCount")
 _EFFECTS: Final = ("NoExecute", "NoSchedule", "None")
 _REFERENCE: Final = (
@@ -111,10 +112,7 @@ def configurations(
     """Validate opaque driver configurations and, in a ResourceClaim, their request references."""
 
     def rule(item_path: str, found: Json) -> Causes:
-        for index, name in enumerate(
-            trees.items(found, "requests") if request_names is not None else ()
-        ):
-            yield from _reference(f"{item_path}.requests[{index}]", name, request_names or {})
+        yield from _references(item_path, found, request_names or {})
         opaque = found.get("opaque")
         if opaque is None:
             yield checks.required(f"{item_path}.opaque")
@@ -143,23 +141,18 @@ def pool(field: str, name: str) -> Causes:
 def qualified(field: str, name: str, *, needs_domain: bool = False) -> Causes:
     """Validate an attribute name: a C identifier with an optional domain prefix."""
     domain, slash, identifier = name.rpartition("/")
-    if not name:
-        yield checks.required(field, "name required")
-        return
-    if needs_domain and not slash:
-        yield checks.invalid(field, name, "must include a domain")
-        return
-    if slash:
-        if not domain:
-            yield checks.required(field, "the domain must not be empty")
-        else:
-            yield from checks.at_most_bytes(field, domain, DOMAIN_BYTES_MAX)
-            yield from checks.named(field, domain, names.dns1123_subdomain)
-    if not identifier:
-        yield checks.required(field, "the name must not be empty")
+    if slash and not domain:
+        yield checks.invalid(field, "", "the domain must not be empty")
+    elif slash:
+        yield from checks.driver(field, domain)
+    if slash and not identifier:
+        yield checks.invalid(field, "", "the name must not be empty")
     else:
         yield from checks.at_most_bytes(field, identifier, ID_BYTES_MAX)
         yield from checks.named(field, identifier, names.c_identifier)
+    if needs_domain and not slash:
+        detail = "a fully qualified name must be a domain and a name separated by a slash"
+        yield checks.invalid(field, name, detail)
 
 
 def taint(path: str, taint_spec: Json) -> Causes:
@@ -195,10 +188,18 @@ def bindings(path: str, device: Json) -> Causes:
 def result(path: str, allocation_result: Json, request_names: Names) -> Causes:
     """Validate a device allocation result."""
     yield from _reference(f"{path}.request", allocation_result.get("request") or "", request_names)
-    yield from checks.driver(f"{path}.driver", allocation_result.get("driver") or "")
-    yield from pool(f"{path}.pool", allocation_result.get("pool") or "")
-    yield from checks.named(f"{path}.device", allocation_result.get("device"), names.dns1123_label)
+    yield from identity(path, allocation_result)
     yield from bindings(path, allocation_result)
+
+
+def identity(path: str, device: Json) -> Causes:
+    """Validate the fields that identify an allocated device."""
+    yield from checks.driver(f"{path}.driver", device.get("driver") or "")
+    yield from pool(f"{path}.pool", device.get("pool") or "")
+    yield from checks.named(f"{path}.device", device.get("device") or "", names.dns1123_label)
+    if (share := device.get("shareID")) is not None and not re.fullmatch(_UUID, share):
+        detail = "uid must be in RFC 4122 normalized form"
+        yield checks.invalid(f"{path}.shareID", share, detail)
 
 
 def _request(path: str, request: Json) -> Causes:
@@ -249,11 +250,15 @@ def _toleration(path: str, toleration: Json) -> Causes:
     yield from checks.one_of(f"{path}.effect", toleration.get("effect"), _EFFECTS)
 
 
-def _constraint(path: str, constraint: Json, request_names: Names) -> Causes:
-    items = trees.items(constraint, "requests")
+def _references(path: str, part: Json, request_names: Names) -> Causes:
+    items = trees.items(part, "requests")
     for index, name in enumerate(items):
         yield from _reference(f"{path}.requests[{index}]", name, request_names)
     yield from checks.unique(f"{path}.requests", items)
+
+
+def _constraint(path: str, constraint: Json, request_names: Names) -> Causes:
+    yield from _references(path, constraint, request_names)
     for key in ("matchAttribute", "distinctAttribute"):
         if constraint.get(key) is not None:
             yield from qualified(f"{path}.{key}", constraint[key], needs_domain=True)

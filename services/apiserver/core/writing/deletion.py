@@ -28,6 +28,7 @@ _PRECONDITIONS = {
     "uid": ("UID", "deleted and then recreated"),
     "resourceVersion": ("ResourceVersion", "modified"),
 }
+_NAMESPACES = ("", "namespaces")
 _JOBS = ("batch", "jobs")
 _ORPHANING = (_JOBS, ("", "replicationcontrollers"))
 """Resources that orphan their pods by default, as their v1 APIs always have."""
@@ -75,6 +76,8 @@ def decide(
     """
     options = _checked(options)
     _check_preconditions(options.get("preconditions") or {}, obj, resource)
+    if strategy.blocks_removal(obj) and trees.text(obj, "metadata.deletionTimestamp"):
+        return Keep()
     grace_s = min(max(0, strategy.graceful_delete(obj, options)), GRACE_MAX_S)
     marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
     metadata = marked["metadata"]
@@ -92,19 +95,21 @@ def decide(
     _mark(metadata, grace_s, now)
     if not is_terminating:
         strategy.mark_deleted(marked)
-    if strategy.blocks_removal(marked):  # a Namespace waits for its controller, not for a period
-        del metadata["deletionGracePeriodSeconds"]
+    if (resource.group, resource.plural) == _NAMESPACES and not is_terminating:
+        del metadata["deletionGracePeriodSeconds"]  # it waits for its controller, not for a period
+        return Mark(marked)
     if is_removable(marked, strategy) and not (strategy.has_grace_period and left_s != 0):
         return Remove(obj)
     return Keep() if marked == obj else Mark(marked)
 
 
 def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> None:
+    is_namespace = (resource.group, resource.plural) == _NAMESPACES
     for key, (name, event) in _PRECONDITIONS.items():
         wanted, actual = preconditions.get(key), trees.text(obj, f"metadata.{key}")
         if wanted is not None and wanted != actual:
             raise errors.conflict(
-                replace(resource, plural=resource.kind),
+                resource if is_namespace else replace(resource, plural=resource.kind),
                 trees.name_of(obj),
                 f"the {name} in the precondition ({wanted}) does not match the {name} in record "
                 f"({actual}). The object might have been {event}",
@@ -214,7 +219,7 @@ def _invalid_option(detail: str) -> Invalid:
 def returns_deleted_object(resource: Resource) -> bool:
     """Return whether a DELETE responds with the deleted object instead of a Status."""
     if resource.group in ("resource.k8s.io", "storage.k8s.io"):
-        return True
+        return resource.plural != "csistoragecapacities"
     return not resource.group and resource.plural in _RETURNED
 
 

@@ -1,6 +1,7 @@
 """Runs all validation of one write: structure, metadata and the kind's own rules."""
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
@@ -103,4 +104,6 @@ def _raise_if_any(
     if not causes:
         return
     name = trees.name_of(obj) or trees.text(obj, "metadata.generateName")
+    if resource.group == "events.k8s.io":  # Kubernetes names the internal kind
+        resource = replace(resource, group="")
     raise errors.invalid(resource, name, list(dict.fromkeys(causes))[:CAUSES_MAX])

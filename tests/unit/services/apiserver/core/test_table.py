@@ -38,6 +38,7 @@ def test_ages_are_printed_as_kubectl_prints_them(seconds: int, expected: str) ->
 def cells(group: str, plural: str, obj: dict[str, Any]) -> dict[str, Any]:
     result = table.of([obj], strategies.for_resource(group, plural), NOW)
     names = [column["name"] for column in result["columnDefinitions"]]
+    names += ["Age"] if plural == "ipaddresses" else []
     return dict(zip(names, result["rows"][0]["cells"], strict=True))
 
 

@@ -67,8 +67,8 @@ UNKNOWN_REQUEST = (
             },
             [
                 f'spec.devices.constraints[0].requests[0]: Invalid value: "b": {UNKNOWN_REQUEST}',
-                'spec.devices.constraints[0].matchAttribute: Invalid value: "model": must include '
-                "a domain",
+                'spec.devices.constraints[0].matchAttribute: Invalid value: "model": a fully '
+                "qualified name must be a domain and a name separated by a slash",
                 f'spec.devices.config[0].requests[0]: Invalid value: "a/b": {UNKNOWN_REQUEST}',
                 "spec.devices.config[0].opaque: Required value",
             ],

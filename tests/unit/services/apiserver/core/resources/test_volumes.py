@@ -88,10 +88,6 @@ def test_every_volume_source_is_accepted(source: dict[str, Any]) -> None:
         ]),
         ({"csi": {"driver": "", "nodePublishSecretRef": {}}}, [
             "csi.driver: Required value",
-            'csi.driver: Invalid value: "": a lowercase RFC 1123 subdomain must consist of lower '
-            "case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric "
-            "character (e.g. 'example.com', regex used for validation is "
-            "'[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')",
             "csi.nodePublishSecretRef.name: Required value",
         ]),
         ({"downwardAPI": {"items": [{"path": "..a"}]}}, [
