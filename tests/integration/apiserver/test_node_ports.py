@@ -47,9 +47,20 @@ def test_a_load_balancer_without_allocation_owns_its_node_ports(server: ApiServe
     server.request("POST", SERVICES, service("a", 30011, **MANUAL))
     server.request("POST", SERVICES, service("b", 30012, type="LoadBalancer"))
     assert server.request("PATCH", f"{SERVICES}/b", {"spec": MANUAL}, headers=MERGE)[0] == 200
-    assert [refusal(server, port, **MANUAL) for port in (30011, 30012, 30013, 8099)] == [
-        *("already allocated", "already allocated", "", "not in the valid ")
+    assert [refusal(server, port, **MANUAL) for port in (30011, 30012, 30013)] == [
+        *("already allocated", "already allocated", "")
     ]
+    outside = server.request("POST", SERVICES, service("c", 8099, **MANUAL))[1]
+    assert "not in the valid range" in outside["message"]
+
+
+def test_allocation_comes_first_and_a_dry_run_gets_placeholders(server: ApiServerProcess) -> None:
+    server.request("POST", SERVICES, service("a", 30011))
+    for again in (service("a", 30011), service("b", 30011, sessionAffinity="Other")):
+        causes = server.request("POST", SERVICES, again)[1]["details"]["causes"]
+        assert [each["field"] for each in causes] == ["spec.ports[0].nodePort"]
+    spec = server.request("POST", f"{SERVICES}?dryRun=All", service("b"))[1]["spec"]
+    assert (spec["clusterIP"][-2:], spec["ports"][0]["nodePort"]) == (".0", 32769)
 
 
 @pytest.mark.invariant

@@ -3,6 +3,7 @@
 import pytest
 
 from pybernetes.component.clock import FakeClock
+from pybernetes.machinery.releases import Release
 from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core.custom.kind import served_by
 from pybernetes.services.apiserver.writing.ownership import Ownership
@@ -35,3 +36,12 @@ def test_status_apply_does_not_own_what_the_server_resets(kind, metadata):
     (owned,) = (each["fieldsV1"] for each in entries if each["manager"] == "m")
     assert sorted(owned.pop("f:metadata", ())) == metadata
     assert owned == {"f:status": {}}
+
+
+def test_before_1_36_a_status_apply_owns_the_metadata_of_a_resource_claim():
+    served, ownership = resource_type("ResourceClaim"), Ownership(FakeClock(), Release(35))
+    live = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": {"name": "a"}}
+    config = {**live, "metadata": {"name": "a", "labels": {"a": "b"}}}
+    _, entries = ownership.applied(served, live, config, "m", "status", force=False)
+    (owned,) = (each["fieldsV1"] for each in entries if each["manager"] == "m")
+    assert owned == {"f:metadata": {"f:labels": {"f:a": {}}}}

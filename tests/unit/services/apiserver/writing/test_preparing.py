@@ -171,3 +171,16 @@ def test_mirror_pod_cannot_have_resource_claims() -> None:
     assert create_errors("Pod", metadata=metadata, spec=spec) == [
         "[]: Forbidden: static pods do not support resource claims"
     ]
+
+
+def test_finalize_may_also_change_a_namespaces_metadata() -> None:
+    old = create("Namespace", name="team")
+    decision = replaced(old, lambda new: new["metadata"].update(annotations={"a": "b"}), "finalize")
+    assert decision.tree["metadata"]["annotations"] == {"a": "b"}
+
+
+def test_a_status_update_without_a_transition_time_keeps_that_of_a_pv() -> None:
+    spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1"}}
+    old = create("PersistentVolume", spec={**spec, "hostPath": {"path": "/a"}})
+    decision = replaced(old, lambda new: new.update(status={"reason": "a"}), "status")
+    assert decision.tree["status"] == {**old["status"], "reason": "a"}
