@@ -71,12 +71,14 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return
     owned = yield from claim(deployment, deployment.spec.selector, observed.sets)
     sets = split_sets(deployment, owned)
-    update: progress.ProgressUpdate | None = None
-    if deployment.metadata.deletion_timestamp is not None:
-        yield from _write_status(observed, sets, None)
-        return
     if (yield from _sync_new(deployment, sets)):
         return  # the write triggers another reconcile with the updated ReplicaSet
+    update = None
+    if sets.new is not None and not progress.has_progressing_condition(deployment):
+        update = progress.found(sets.new)
+    if deployment.metadata.deletion_timestamp is not None:
+        yield from _write_status(observed, sets, update)
+        return
     if deployment.spec.paused or _is_resized(deployment, sets):
         yield from _resize(deployment, sets)
         if deployment.spec.paused:
@@ -91,8 +93,6 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         sets, update = yield from _create_new(deployment, sets)
         yield from _roll(observed, sets)
     else:
-        if sets.new is not None and not progress.has_progressing_condition(deployment):
-            update = progress.found(sets.new)
         yield from _roll(observed, sets)
     yield from _write_status(observed, sets, update)
 

@@ -69,12 +69,14 @@ def status(
     new_status = _with_counts(deployment, all_sets, new)
     timestamp = now.replace(microsecond=0)
     conditions = new_status.conditions
-    if update is not None:
+    if update is not None and _has_deadline(deployment):
         conditions = _set_condition(conditions, "Progressing", update, timestamp)
     conditions = _set_condition(
         conditions, "Available", _availability(deployment, new_status), timestamp
     )
-    if not deployment.spec.paused:
+    is_terminating = deployment.metadata.deletion_timestamp is not None
+    is_rolling_out = not (deployment.spec.paused or is_terminating)
+    if is_rolling_out:
         conditions = _copy_replica_failure(conditions, (new, *all_sets) if new else all_sets)
     rollback = _find(conditions, ROLLED_BACK)
     if rollback is not None and rollback.status == "True":
@@ -82,10 +84,11 @@ def status(
         failed = ProgressUpdate("ProgressDeadlineExceeded", rollback.message, "False")
         conditions = _set_condition(conditions, "Progressing", failed, timestamp)
         return msgspec.structs.replace(new_status, conditions=conditions)
-    if not _has_deadline(deployment):
-        remaining = tuple(found for found in conditions if found.type != "Progressing")
-        return msgspec.structs.replace(new_status, conditions=remaining)
+    if is_rolling_out and not _has_deadline(deployment):
+        conditions = tuple(found for found in conditions if found.type != "Progressing")
     new_status = msgspec.structs.replace(new_status, conditions=conditions)
+    if is_terminating or not _has_deadline(deployment):
+        return new_status
     if deployment.spec.paused or _was_paused(new_status.conditions):
         conditions = _set_condition(
             conditions, "Progressing", _pause_update(deployment, conditions), timestamp

@@ -187,6 +187,28 @@ def test_rollback_keeps_the_progressing_condition_until_a_pod_changes() -> None:
     assert conditions(result)["Progressing"] == "NewReplicaSetAvailable"
 
 
+@pytest.mark.parametrize(
+    ("paused", "deleted", "deadline_s", "expected"),
+    [
+        (False, None, 2**31 - 1, None),
+        (True, None, 2**31 - 1, "ReplicaSetUpdated"),
+        (False, NOW, 2**31 - 1, "ReplicaSetUpdated"),
+        (True, NOW, 60, "ReplicaSetUpdated"),
+    ],
+)
+def test_progressing_condition_is_left_alone_while_nothing_rolls_out(
+    paused, deleted, deadline_s, expected
+) -> None:
+    owner = deployment(paused=paused, progressDeadlineSeconds=deadline_s)
+    old = {"type": "Progressing", "status": "True", "reason": "ReplicaSetUpdated"}
+    owner = msgspec.structs.replace(
+        owner,
+        metadata=msgspec.structs.replace(owner.metadata, deletion_timestamp=deleted),
+        status=msgspec.convert({"conditions": [old]}, DeploymentStatus),
+    )
+    assert conditions(actions(owner, owned(owner, "v1", 3, 1))).get("Progressing") == expected
+
+
 def test_a_paused_deployment_still_scales_in_proportion() -> None:
     before = deployment(10, "v2")
     owner = deployment(20, "v2", paused=True)
