@@ -34,6 +34,7 @@ _TEXTS = {
     r"apiGroups?|group": ("", "apps"),
     r"namespace": (NAMESPACE, "a"),
     r"finalizers|driver(Name)?|.*Class|.*[cC]ontroller|managedBy": ("example.com/a", "example.com"),
+    r"requests?": ("gpu", "a"),
     r"url": ("https://127.0.0.1/a",),
     r"expression|rule": ("true", "false"),
     r"schedule": ("@hourly",),

@@ -6,7 +6,7 @@ from . import known_network_storage, known_workloads
 from .histories import Step
 from .kinds import Json, Kind
 
-_OUR_WARNINGS = ("NetworkPolicies are not enforced", "SCTP")
+_OUR_WARNINGS = ("NetworkPolicies are not enforced", "SCTP", "spec.dataSource: ignored")
 """Row "Warnings"."""
 
 
@@ -43,6 +43,8 @@ def comparable(kind: Kind, seen: Json) -> Json:
             causes = {f"{it.get('field')} {it.get('reason')}" for it in details.get("causes", ())}
             causes = known_network_storage.comparable_causes(kind, causes)
             body["details"] = {**details, "causes": " | ".join(sorted(causes))}
+    for row in body.get("rows") or () if kind.name == "Node" else ():
+        row["cells"][8] = row["cells"][8].partition(" (")[0]  # the architecture came after 1.34
     for column in body.get("columnDefinitions", ()):
         del column["description"]  # row "Descriptions"
     warnings = [it for it in seen["warnings"] if not any(ours in it for ours in _OUR_WARNINGS)]

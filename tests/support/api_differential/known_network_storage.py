@@ -10,6 +10,7 @@ _CHANGED_CAUSES = {
     "StorageClass": ("FieldValueForbidden", "FieldValueInvalid"),
 }
 """Causes that changed after 1.34: a pattern, and what takes its place."""
+_EMPTY = re.compile(r"\[\]|matchLabels\W+(value\W+)?{}")
 _MISSING_NAME = re.compile(
     r"(csi\.driver|(spec|opaque|(results|devices)\[\d+\])\.driver|attacher|drivers\[\d+\]\.name"
     r"|persistentVolumeName) FieldValueRequired"
@@ -17,22 +18,34 @@ _MISSING_NAME = re.compile(
 
 
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
-    if kind.name in ("ConfigMap", "Secret"):  # row "Empty maps"
-        refused = re.findall(r"(\w+): Forbidden: field is immutable when", str(real["body"]))
-        return any(re.search(rf'{key}(=|":|","value":){{}}', str(step)) for key in refused)
     our_meta, real_meta = (it["body"].get("metadata", {}) for it in (ours, real))
-    if kind.name == "PersistentVolumeClaim":  # row "Unchanged PVCs"
-        is_first = our_meta.get("resourceVersion") == "<version 1>"
-        bumped = {**ours["body"], "metadata": {**our_meta, "resourceVersion": "<version 2>"}}
-        return is_first and bumped == real["body"]
-    if kind.name == "Service" and step.subresource and ours["code"] == 404 != real["code"]:
-        return True  # row "`services/status`"
-    # Row "ExternalName"
-    is_external = (
-        kind.name == "Service" and real["body"].get("spec", {}).get("type") == "ExternalName"
-    )
-    owners = [str(it).count("f:internalTrafficPolicy") for it in (our_meta, real_meta)]
-    return is_external and owners[0] < owners[1]
+    message, spec = real["body"].get("message", ""), real["body"].get("spec", {})
+    match kind.name:
+        case "ConfigMap" | "Secret":  # row "Empty values"
+            refused = re.findall(r"(\w+): Forbidden: field is immutable when", message)
+            return any(re.search(rf'{key}(=|":|","value":){{}}', str(step)) for key in refused)
+        case "NetworkPolicy" if _EMPTY.search(str(step)):  # the same row
+            return our_meta.get("generation", 0) + 1 == real_meta.get("generation")
+        case "Event":  # the same row
+            return "0001-01-01" in str(step) and 'Timestamp: Invalid value: "": needs' in message
+        case "PersistentVolumeClaim":  # row "Unchanged PVCs"
+            is_first = our_meta.get("resourceVersion") == "<version 1>"
+            bumped = {**ours["body"], "metadata": {**our_meta, "resourceVersion": "<version 2>"}}
+            return is_first and bumped == real["body"]
+        case "ResourceSlice":  # after 1.34, no devices are not null, and so have no manager
+            return spec.get("devices", ...) is None
+        case "Service" if step.subresource and ours["code"] == 404:  # row "`services/status`"
+            return real["code"] != 404
+        case "Service" if "externalName" in spec and ours["code"] == real["code"]:
+            return _internal_policy(ours["body"]) != _internal_policy(real["body"])
+    return False
+
+
+def _internal_policy(service: Json) -> list[object]:
+    """The value and its managers. Row "ExternalName"."""
+    entries = service["metadata"].get("managedFields", ())
+    managers = [it["manager"] for it in entries if "f:internalTrafficPolicy" in str(it)]
+    return [service["spec"].get("internalTrafficPolicy"), *managers]
 
 
 def comparable_causes(kind: Kind, causes: set[str]) -> set[str]:

@@ -44,7 +44,7 @@ class StorageClasses(Strategy):
             description="Name, and whether this is the default StorageClass.",
         ),
         cols.at("Provisioner", "provisioner"),
-        cols.at("ReclaimPolicy", "reclaimPolicy", "Delete"),
+        cols.at("ReclaimPolicy", "reclaimPolicy"),
         cols.at("VolumeBindingMode", "volumeBindingMode", "Immediate"),
         cols.at("AllowVolumeExpansion", "allowVolumeExpansion", False),
         cols.AGE,

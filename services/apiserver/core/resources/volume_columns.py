@@ -38,7 +38,9 @@ def _class(obj: Json) -> str:
 
 def _claim(volume: Json) -> str:
     claim_ref = trees.at(volume, "spec.claimRef")
-    return f"{claim_ref.get('namespace', '')}/{claim_ref.get('name', '')}" if claim_ref else ""
+    if claim_ref is None:
+        return ""
+    return f"{claim_ref.get('namespace', '')}/{claim_ref.get('name', '')}"
 
 
 def _if_bound(claim_ref: Json, value: str) -> str:
@@ -78,7 +80,11 @@ CLAIMS = (
         "Access modes of the volume.",
     ),
     cols.computed("StorageClass", _class, "Name of the StorageClass."),
-    cols.at("VolumeAttributesClass", "spec.volumeAttributesClassName", cols.UNSET),
+    cols.computed(
+        "VolumeAttributesClass",
+        lambda obj: trees.members(obj, "spec").get("volumeAttributesClassName", cols.UNSET),
+        "Name of the VolumeAttributesClass.",
+    ),
     cols.AGE,
     cols.at("VolumeMode", "spec.volumeMode", cols.UNSET, wide=True),
 )

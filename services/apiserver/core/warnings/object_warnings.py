@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
-from pybernetes.machinery import names, well_known
+from pybernetes.machinery import names, quantity, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
@@ -53,6 +53,8 @@ def of_new(resource: Resource, obj: Json) -> list[str]:
     key = resource.group, resource.plural
     name_usage, rule = _NAME_USAGES.get(key), _RULES.get(key)
     messages = list(_name(trees.name_of(obj), name_usage)) if name_usage else []
+    if resource.plural == "endpointslices" and obj.get("addressType") == "FQDN":
+        messages.append("spec.addressType: FQDN endpoints are deprecated")
     return messages + list(rule(obj)) if rule is not None else messages
 
 
@@ -69,6 +71,8 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
         return []
     if key == ("apps", "daemonsets") and new["spec"]["template"] == old["spec"]["template"]:
         rule = rollbacks.warnings
+    if rule is _csi_driver and new["spec"].get("tokenRequests") == old["spec"].get("tokenRequests"):
+        return []
     generation = trees.at(new, "metadata.generation")
     if key in _GENERATIONS and generation == trees.at(old, "metadata.generation"):
         return []
@@ -198,9 +202,17 @@ def _service(obj: Json) -> Warnings:
     if well_known.TOPOLOGY_HINTS in trees.annotations_of(obj):
         old, new = well_known.TOPOLOGY_HINTS, well_known.TOPOLOGY_MODE
         yield f"annotation {old} is deprecated, please use {new} instead"
+    if is_headless:
+        for key in ("loadBalancerIP", "externalIPs"):
+            if spec.get(key):
+                yield f"spec.{key} is ignored for headless services"
+        if spec.get("sessionAffinity") not in (None, "", "None"):
+            yield "spec.SessionAffinity is ignored for headless services"
     for key in ("externalIPs",) if is_headless else ("clusterIPs", "externalIPs"):
         for path, address in trees.indexed(spec, key, "spec."):
             yield from ips.warnings(path, address)
+    if spec.get("externalIPs") and not is_headless and kind != "ExternalName":
+        yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
     if load_balancer_ip := spec.get("loadBalancerIP"):
         yield from ips.warnings("spec.loadBalancerIP", load_balancer_ip)
     for path, load_balancer_ip in trees.indexed(spec, "loadBalancerSourceRanges", "spec."):
@@ -209,14 +221,6 @@ def _service(obj: Json) -> Warnings:
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
     if kind != "ExternalName" and spec.get("externalName"):
         yield 'spec.externalName is ignored when spec.type is not "ExternalName"'
-    if is_headless:
-        for key in ("loadBalancerIP", "externalIPs"):
-            if spec.get(key):
-                yield f"spec.{key} is ignored for headless services"
-        if spec.get("sessionAffinity") not in (None, "", "None"):
-            yield "spec.SessionAffinity is ignored for headless services"
-    elif kind != "ExternalName" and spec.get("externalIPs"):
-        yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
     if not is_headless and kind != "ExternalName":
         for path, port in trees.indexed(spec, "ports", "spec."):
             if port.get("protocol") == "SCTP":
@@ -233,8 +237,6 @@ def _endpoints(obj: Json) -> Warnings:
 
 
 def _endpoint_slice(obj: Json) -> Warnings:
-    if obj.get("addressType") == "FQDN":
-        yield "spec.addressType: FQDN endpoints are deprecated"
     for field, endpoint in trees.indexed(obj, "endpoints"):
         for path, address in trees.indexed(endpoint, "addresses", f"{field}."):
             yield from ips.warnings(path, address)
@@ -290,6 +292,30 @@ def _topologies(obj: Json) -> Warnings:
                 yield f"{path}.key: {text}"
 
 
+def _quota(obj: Json) -> Warnings:
+    hard = trees.members(obj, "spec.hard")
+    for name in ("cpu", "memory", "storage", "ephemeral-storage"):
+        request, limit = f"requests.{name}", f"limits.{name}"
+        request = name if request not in hard and name in ("cpu", "memory") else request
+        low, high = hard.get(request), hard.get(limit)
+        if low and high and quantity.parse(low) > quantity.parse(high):
+            yield f"ResourceQuota {request} ({low}) should be less than {limit} ({high})"
+
+
+def _csi_driver(obj: Json) -> Warnings:
+    if trees.items(obj, "spec.tokenRequests") and "serviceAccountTokenInSecrets" not in obj["spec"]:
+        yield (
+            "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to "
+            "true to prevent possible logging of tokens in volume attributes"
+        )
+
+
+def _resource_slice(obj: Json) -> Warnings:
+    if (name := trees.text(obj, "spec.driver")) != name.lower():
+        problem = f'"{name}" contains uppercase characters'
+        yield f"spec.driver: driver names should be lowercase; {problem}"
+
+
 def _crd(obj: Json) -> Warnings:
     versions = trees.items(obj, "spec.versions")
     schemas = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
@@ -316,6 +342,7 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("", "pods"): _pod,
     ("", "podtemplates"): _template_at("template"),
     ("", "replicationcontrollers"): _TEMPLATE,
+    ("", "resourcequotas"): _quota,
     ("", "secrets"): _secret,
     ("", "serviceaccounts"): _service_account,
     ("", "services"): _service,
@@ -329,6 +356,8 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("discovery.k8s.io", "endpointslices"): _endpoint_slice,
     ("networking.k8s.io", "ingresses"): _ingress,
     ("networking.k8s.io", "networkpolicies"): _network_policy,
+    ("resource.k8s.io", "resourceslices"): _resource_slice,
+    ("storage.k8s.io", "csidrivers"): _csi_driver,
     ("storage.k8s.io", "storageclasses"): _topologies,
 }
 _STATUS_ADDRESSES: Final = {
@@ -338,6 +367,7 @@ _STATUS_ADDRESSES: Final = {
 }
 """Lists of IP addresses, each with what Kubernetes appends to an entry's path in a warning."""
 _ON_CREATION: Final = (
+    ("", "resourcequotas"),
     ("", "pods"),
     ("", "serviceaccounts"),
     ("apiextensions.k8s.io", "customresourcedefinitions"),

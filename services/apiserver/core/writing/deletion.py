@@ -104,12 +104,14 @@ def decide(
 
 
 def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> None:
-    is_namespace = (resource.group, resource.plural) == _NAMESPACES
+    if (resource.group, resource.plural) != _NAMESPACES:  # Kubernetes names the internal kind
+        group = "" if resource.group == "events.k8s.io" else resource.group
+        resource = replace(resource, group=group, plural=resource.kind)
     for key, (name, event) in _PRECONDITIONS.items():
         wanted, actual = preconditions.get(key), trees.text(obj, f"metadata.{key}")
         if wanted is not None and wanted != actual:
             raise errors.conflict(
-                resource if is_namespace else replace(resource, plural=resource.kind),
+                resource,
                 trees.name_of(obj),
                 f"the {name} in the precondition ({wanted}) does not match the {name} in record "
                 f"({actual}). The object might have been {event}",
