@@ -140,7 +140,9 @@ def applied(
     if last is not None and before is not None and before.fields:
         owners = {**others, manager: Owned(applied_fields, now)}
         merged = _pruned(versions, merged, last.api_version, before.fields, owners)
-    result, conflicts = _after_write(versions, live, merged, others, {})
+    # Only a conversion adds nulls, so an atomic value that omits one differs from the stored one.
+    own = versions.compare(live, merged, manager.api_version, adds_nulls=False) if others else None
+    result, conflicts = _after_write(versions, live, merged, others, {manager.api_version: own})
     if conflicts and not force:
         raise Conflicts(conflicts)
     owned_fields = fieldsets.difference(applied_fields, _SYSTEM)
@@ -169,14 +171,18 @@ class _Versions:
             return self._type, obj
         return self._convert(obj, version)
 
-    def compare(self, old: Json, new: Json, version: str) -> Differences | None:
+    def compare(
+        self, old: Json, new: Json, version: str, *, adds_nulls: bool = True
+    ) -> Differences | None:
         """Return the differences between two objects in a version."""
         before, after = self.in_version(old, version), self.in_version(new, version)
         if before is None or after is None:
             return None
         type_, old, new = after[0], without_managers(before[1]), without_managers(after[1])
         old = with_nulls(type_, old, is_stored=True) if old else old
-        comparison = apply.compare(of_type(type_), old, with_nulls(type_, new))
+        comparison = apply.compare(
+            of_type(type_), old, with_nulls(type_, new) if adds_nulls else new
+        )
         if not self._ignored:
             return comparison
         return Differences(

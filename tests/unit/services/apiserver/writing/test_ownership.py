@@ -3,6 +3,7 @@
 import pytest
 
 from pybernetes.component.clock import FakeClock
+from pybernetes.machinery.errors import Conflict
 from pybernetes.machinery.releases import Release
 from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core.custom.kind import served_by
@@ -45,3 +46,13 @@ def test_before_1_36_a_status_apply_owns_the_metadata_of_a_resource_claim():
     _, entries = ownership.applied(served, live, config, "m", "status", force=False)
     (owned,) = (each["fieldsV1"] for each in entries if each["manager"] == "m")
     assert owned == {"f:metadata": {"f:labels": {"f:a": {}}}}
+
+
+def test_an_applied_atomic_value_that_omits_a_null_conflicts():
+    served, ownership = resource_type("PersistentVolumeClaim"), Ownership(FakeClock())
+    config = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "a"}}
+    config["spec"] = {"dataSource": {"kind": "PersistentVolumeClaim", "name": "b"}}
+    entries = ownership.created(served, config, "first")
+    live = {**config, "metadata": {"name": "a", "managedFields": entries}}
+    with pytest.raises(Conflict, match=r"\.spec\.dataSource"):
+        ownership.applied(served, live, config, "second", "", force=False)
