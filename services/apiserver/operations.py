@@ -18,7 +18,7 @@ from pybernetes.tasks import TaskGroup
 
 from .auth.authn import User
 from .auth.reviews import Reviews
-from .auth.tokens import TokenRequests
+from .auth.tokens import REQUEST, TokenRequests
 from .backends.sealed_logs import SealedLogs
 from .core import meta
 from .core.custom.kind import CustomResource
@@ -46,7 +46,7 @@ from .wire.decode import (
 from .writing.admission_chain import Attributes
 from .writing.apply_configurations import configuration
 from .writing.eviction import Evictions
-from .writing.ownership import apply_needs_manager, force_needs_apply
+from .writing.ownership import apply_needs_manager, force_needs_apply, set_unstored_managers
 from .writing.patches import PatchRequest, PatchType
 from .writing.registry import Options, Registry, Written
 from .writing.removal import UnsafeDeletions
@@ -193,8 +193,12 @@ class Operations:
             return replace(written, warnings=decoded.warnings)
         if target.subresource == "token":
             decoded = self._decode_subresource(target, body, media_type, options)
-            await self._admit(target, decoded.tree, options)
-            issued = await self._tokens.issue(target.namespace, target.name, decoded.tree)
+            set_unstored_managers(
+                REQUEST, decoded.tree, options.manager, self._clock.now(), "token"
+            )
+            with warn_on_error(decoded.warnings):
+                await self._admit(target, decoded.tree, options)
+                issued = await self._tokens.issue(target.namespace, target.name, decoded.tree)
             return Written(orjson.dumps(issued), is_new=True, warnings=decoded.warnings)
         if target.subresource:
             raise MethodNotAllowed(
@@ -203,9 +207,10 @@ class Operations:
         request_body = read(body, media_type, resource_type.type, options.validation)
         if self._reviews.is_review(resource_type.resource):
             decoded = complete(request_body, resource_type.type, options.validation)
-            review = await self._reviews.evaluate(
-                resource_type.resource, target.namespace, decoded.tree, user
-            )
+            with warn_on_error(decoded.warnings):
+                review = await self._reviews.evaluate(
+                    resource_type.resource, target.namespace, decoded.tree, user, options.manager
+                )
             return Written(orjson.dumps(review), is_new=True, warnings=decoded.warnings)
         options = options.by(user)
         return await self._create(resource_type, target.namespace, request_body, options)

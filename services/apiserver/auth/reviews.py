@@ -4,6 +4,7 @@ Source: Kubernetes pkg/registry/authorization, pkg/registry/authentication.
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import errors, timestamps
@@ -15,6 +16,7 @@ from ..core import meta, trees
 from ..core.auth import review_rules
 from ..core.auth.accesses import from_resource_attributes
 from ..core.auth.grants import Access, Grant, PathGrant, ResourceGrant
+from ..writing.ownership import UNKNOWN, set_unstored_managers
 from .authn import Authenticators, User
 from .authz import Authorizers
 
@@ -28,6 +30,7 @@ _REVIEWS = frozenset(
         ("authorization.k8s.io", "subjectaccessreviews"),
     }
 )
+_WIPED = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
 
 
 class Reviews:
@@ -44,18 +47,24 @@ class Reviews:
         """Return whether a resource is a review."""
         return (resource.group, resource.plural) in _REVIEWS
 
-    async def evaluate(self, resource: Resource, namespace: str, review: Json, user: User) -> Json:
+    async def evaluate(
+        self, resource: Resource, namespace: str, review: Json, user: User, manager: str = UNKNOWN
+    ) -> Json:
         """Return the review with its status. Raises Invalid or BadRequest."""
-        metadata = review["metadata"] = dict(review.get("metadata") or {})
+        metadata = review["metadata"] = trees.without(review.get("metadata") or {}, *_WIPED)
         meta.match_request_namespace(metadata, resource, namespace)
+        set_unstored_managers(resource, review, manager, self._clock.now())
+        head = {"kind": resource.kind, "apiVersion": resource.api_version}
         match resource.plural:
             case "selfsubjectreviews":
-                metadata["creationTimestamp"] = timestamps.format(self._clock.now())
+                created = timestamps.format(self._clock.now())
+                review = {**head, "metadata": {"creationTimestamp": created}}
                 status: Json = {"userInfo": _user_info(user)}
             case "tokenreviews":
                 status = await self._token_status(review)
             case "selfsubjectrulesreviews":
                 status = self._rules_status(review, user)
+                review = {**head, "metadata": {}, "spec": {}}
             case "selfsubjectaccessreviews":
                 _check(resource, review_rules.validate_self(review))
                 status = await self._access_status(review, user)
@@ -72,10 +81,11 @@ class Reviews:
         if not token:
             raise BadRequest("token is required for TokenReview in authentication")
         audiences = [str(each) for each in trees.items(review, "spec.audiences")]
+        status = trees.without(trees.members(review, "status"), "authenticated")
         try:
             identity = await self._authenticators.identify(token, audiences)
         except Unauthorized as error:
-            return {"user": {}, "error": error.message}
+            return {"user": {}, **status, "error": error.message}
         info = _user_info(identity.user)
         return {"authenticated": True, "user": info, "audiences": list(identity.audiences)}
 
@@ -152,4 +162,4 @@ def _access(review: Json) -> tuple[Access, list[str]]:
 
 def _check(resource: Resource, causes: Iterable[Cause]) -> None:
     if cause_list := list(causes):
-        raise errors.invalid(resource, "", cause_list)
+        raise errors.invalid(replace(resource, kind=""), "", cause_list)

@@ -89,8 +89,11 @@ class TokenRequests:
 
     async def issue(self, namespace: str, name: str, request: Json) -> Json:
         """Return the request with a token. Raises Invalid, BadRequest, NotFound, Conflict."""
+        if (named := trees.name_of(request)) and named != name:
+            detail = "must match the service account name if specified"
+            raise errors.invalid(REQUEST, name, [checks.invalid("metadata.name", named, detail)])
         account = (await self._objects.find("serviceaccounts", namespace, name)).tree()
-        _check(request, namespace, _ref(account))
+        _check(request, _ref(account))
         audiences = tuple(trees.items(request, "spec.audiences")) or self._audiences
         lifetime_s = min(trees.count(request, "spec.expirationSeconds"), self._lifetime_max_s)
         bound = await self._bound(request, namespace, name)
@@ -115,6 +118,8 @@ class TokenRequests:
             "expirationTimestamp": _time(expires_s),
         }
         metadata = {
+            **trees.members(request, "metadata"),
+            "uid": _ref(account).uid,
             "name": name,
             "namespace": namespace,
             "creationTimestamp": timestamps.format(self._clock.now()),
@@ -131,11 +136,11 @@ class TokenRequests:
 
     async def _bound(self, request: Json, namespace: str, account: str) -> dict[str, Ref]:
         """Return references to the bound object and, for a pod, to its node."""
-        reference = trees.members(request, "spec.boundObjectRef")
-        if not reference:
+        reference = trees.at(request, "spec.boundObjectRef")
+        if reference is None:
             return {}
         kind = trees.text(reference, "kind")
-        if trees.text(reference, "apiVersion") != "v1" or kind not in _BOUND:
+        if trees.text(reference, "apiVersion").rpartition("/")[0] or kind not in _BOUND:
             raise BadRequest(f"cannot bind token to object of type {trees.gvk_text(reference)}")
         name, uid = trees.text(reference, "name"), trees.text(reference, "uid")
         bound_object = (await self._objects.find(_BOUND[kind], namespace, name)).tree()
@@ -267,17 +272,7 @@ def issuer_of(token: str) -> str:
         return ""
 
 
-def _check(request: Json, namespace: str, account: Ref) -> None:
-    field = "spec.expirationSeconds"
-    if causes := list(checks.token_lifetime(field, trees.count(request, field))):
-        raise errors.invalid(REQUEST, "", causes)
-    for field, expected in (("name", account.name), ("namespace", namespace)):
-        actual = trees.text(request, f"metadata.{field}")
-        if actual and actual != expected:
-            raise BadRequest(
-                f"the {field} of the object ({actual}) does not match the {field} on the request "
-                f"({expected})"
-            )
+def _check(request: Json, account: Ref) -> None:
     if (uid := trees.text(request, "metadata.uid")) and uid != account.uid:
         raise errors.conflict(
             Resource(REQUEST.group, REQUEST.version, REQUEST.kind, REQUEST.kind, True),
@@ -285,6 +280,9 @@ def _check(request: Json, namespace: str, account: Ref) -> None:
             f"the UID in the token request ({uid}) does not match the UID of the service account "
             f"({account.uid})",
         )
+    field = "spec.expirationSeconds"
+    if causes := list(checks.token_lifetime(field, trees.count(request, field))):
+        raise errors.invalid(REQUEST, "", causes)
 
 
 def _ref(obj: Json) -> Ref:

@@ -6,13 +6,13 @@ staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_controller.go.
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.errors import AlreadyExists, ApiError
+from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.tasks import TaskGroup
@@ -32,6 +32,7 @@ from .housekeeping import RETRY_S, reconcile_on_wake
 
 GROUP: Final = "flowcontrol.apiserver.k8s.io"
 MANAGER: Final = "api-priority-and-fairness-config-producer-v1"
+STATUS_MANAGER: Final = "api-priority-and-fairness-config-consumer-v1"
 START_DELAY_S: Final = 1.0
 """Startup delay, to leave CPU to the starting cluster; the built-in defaults apply meanwhile."""
 RESTORE_INTERVAL_S: Final = 60.0
@@ -79,7 +80,8 @@ class ConfigController:
             valid = [each for each in schemas.values() if _level_of(each) in levels]
             self._control.use(valid, levels.values())
         for name, schema in schemas.items():
-            await self._set_dangling(name, schema, is_dangling=_level_of(schema) not in levels)
+            with suppress(NotFound):
+                await self._set_dangling(name, schema, is_dangling=_level_of(schema) not in levels)
 
     async def _follow(self, resource_type: ResourceType) -> None:
         while True:
@@ -143,12 +145,10 @@ class ConfigController:
         if any(condition.items() <= each.items() for each in conditions):
             return
         condition["lastTransitionTime"] = timestamps.format(self._clock.now())
-        rest = [each for each in conditions if each.get("type") != "Dangling"]
-
-        def with_condition(current: Json) -> Json:
-            return {**current, "status": {"conditions": [*rest, condition]}}
-
-        await self._registry.modify(self._schemas, "", name, with_condition)
+        config = {"metadata": {"name": name}, "status": {"conditions": [condition]}}
+        config |= {key: schema[key] for key in ("apiVersion", "kind")}
+        options = Options(manager=STATUS_MANAGER, force=True)
+        await self._registry.apply(self._schemas, "", name, config, options, subresource="status")
 
 
 def _tree(entry: Entry) -> Json:

@@ -4,6 +4,8 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go 
 staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/{versioncheck,structuredmerge}.go.
 """
 
+from typing import Any
+
 from pybernetes.formats import yaml_values
 from pybernetes.formats.yaml_values import YamlError
 from pybernetes.machinery import errors
@@ -66,6 +68,17 @@ def check_creatable(served: ResourceType, new: Json, name: str) -> None:
         raise errors.conflict(served.resource, name, f"uid mismatch: {reason}")
     meta.check_has_name(new, name)
     meta.match_request_name(metadata, name)
+
+
+def restore_nulls(pruned: Any, merged: Any) -> None:
+    """Put back, in place, a custom resource's pruned nulls: an apply has them validated."""
+    if isinstance(pruned, list) and isinstance(merged, list):
+        for pair in zip(pruned, merged, strict=True):
+            restore_nulls(*pair)
+    elif isinstance(pruned, dict) and isinstance(merged, dict):
+        for key, value in merged.items():
+            if key != "metadata" and (value is None or key in pruned):
+                restore_nulls(pruned.setdefault(key, None), value)
 
 
 def inconvertible(config: Json, reason: str) -> Unexplained:

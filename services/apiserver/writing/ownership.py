@@ -6,6 +6,7 @@ staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import cache, partial
 from typing import Any, Final
 
@@ -15,7 +16,7 @@ from pybernetes.machinery.errors import Conflict, Unexplained
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.schema import entries, fieldsets, managed
+from pybernetes.schema import entries, fieldsets, managed, scheme
 from pybernetes.schema.entries import APPLY, UPDATE, Manager
 from pybernetes.schema.fieldsets import Fields
 from pybernetes.schema.managed import Conflicts
@@ -39,6 +40,7 @@ class Ownership:
     def __init__(self, clock: Clock, release: Release = DEFAULT) -> None:
         self._clock = clock
         self._owned = frozenset(release.without("owned"))
+        self._unowned = [entry.split() for entry in release.without("unowned")]
 
     def created(self, served: ResourceType, new: Json, manager: str) -> list[Json]:
         """Return the managedFields of a new object, before the server adds its own fields.
@@ -73,7 +75,7 @@ class Ownership:
         if not managers:
             return []
         key = Manager(manager, UPDATE, served.resource.api_version, subresource)
-        with suppress(ValueError):
+        try:
             managers = managed.updated(
                 served.type,
                 old,
@@ -84,6 +86,8 @@ class Ownership:
                 ignored=self._ignored(served, subresource),
                 convert=partial(versions.to_version, served),
             )
+        except ValueError:  # as for a new object
+            return []
         return entries.write(managers)
 
     def applied(
@@ -140,13 +144,27 @@ class Ownership:
     def _ignored(self, served: ResourceType, subresource: str) -> Fields:
         """Return the fields that a write to this resource or subresource cannot change."""
         paths = strategies.of(served).unowned(subresource)
-        if self._owned and served.type.handling is None:
-            endpoint = f"{served.resource.plural}/{subresource}".rstrip("/")
+        if self._owned:
+            plural = served.resource.plural if served.type.handling is None else "customresources"
+            endpoint = f"{plural}/{subresource}".rstrip("/")
             paths = [path for path in paths if f"{endpoint} {path}" not in self._owned]
+            paths += [path for place, path in self._unowned if place == endpoint]
         return _field_set(tuple(paths))
 
     def _now(self) -> str:
         return timestamps.format(self._clock.now())
+
+
+def set_unstored_managers(
+    resource: Resource, obj: Json, manager: str, now: datetime, subresource: str = ""
+) -> None:
+    """Set the managedFields of a review or a TokenRequest, which only its response shows."""
+    type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
+    assert type_ is not None
+    key = Manager(manager, UPDATE, resource.api_version, subresource)
+    with suppress(ValueError):
+        managers = managed.created(type_, obj, key, timestamps.format(now), {})
+        set_managed_fields(obj, entries.write(managers))
 
 
 def check_manager(manager: str, options: Resource = _PATCH_OPTIONS) -> None:

@@ -8,9 +8,10 @@ from typing import Any, Final
 
 import orjson
 
+from pybernetes.machinery import errors
 from pybernetes.machinery import patch as machinery_patch
 from pybernetes.machinery.errors import BadRequest, Invalid, Unexplained, UnsupportedMediaType
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema import golang
 from pybernetes.schema.managed import without_managers
@@ -21,6 +22,7 @@ from pybernetes.schema.types import Type
 
 from ..core import trees
 from ..core.resource import Strategy
+from ..core.rules import checks
 from ..core.writing.patch_errors import converted
 from ..core.writing.patch_errors import refusal as refused
 from ..wire import json_bodies
@@ -93,6 +95,8 @@ class Patch:
         # managedFields are half of an object, and are never modified in place
         keeps_entries = entries and trees.at(shared, _ENTRIES) is entries
         patched = _copy(without_managers(shared) if keeps_entries else shared)
+        if self._schema.handling is not None:
+            _check_custom_version(patched, self._schema)
         try:
             patched = tree_of(patched, self._schema)
         except BadRequest as error:
@@ -125,6 +129,15 @@ class Patch:
                     raise Unexplained(str(error)) from None
             case PatchType.APPLY:
                 raise AssertionError("server-side apply is not handled as a plain patch")
+
+
+def _check_custom_version(patched: Json, type_: Type) -> None:
+    """Raise Invalid if a patch gives a custom resource another apiVersion."""
+    version = trees.text(patched, "apiVersion")
+    if version and version != type_.api_version:
+        resource = Resource(version.rpartition("/")[0], "", trees.text(patched, "kind"), "", False)
+        cause = checks.invalid("apiVersion", version, f"must be {type_.api_version}")
+        raise errors.invalid(resource, trees.name_of(patched), [cause])
 
 
 def unchanged_members(new: Any, old: Json) -> list[str]:

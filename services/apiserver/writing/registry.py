@@ -31,7 +31,7 @@ from ..core.writing import deletion, scale, versions
 from ..storage.etcd import partly_done
 from ..wire.decode import Decoded, FieldValidation, normalised
 from .admission_chain import Attributes, Chain, Stages
-from .apply_configurations import check_creatable, inconvertible
+from .apply_configurations import check_creatable, inconvertible, restore_nulls
 from .decision_runner import run_decision
 from .patches import Patch, PatchRequest, unchanged_members
 from .preparing import Options as Options
@@ -240,7 +240,10 @@ class Registry:
             )
             error, unchanged = partial(inconvertible, config), unchanged_members(tree, live)
             ignore = FieldValidation.IGNORE
-            return normalised(_copy(tree), written_as.type, ignore, (), error, unchanged)
+            decoded = normalised(_copy(tree), written_as.type, ignore, (), error, unchanged)
+            if isinstance(written_as, CustomResource):
+                restore_nulls(decoded.tree, tree)
+            return decoded
 
         tries_left = APPLY_TRIES
         while True:

@@ -1,7 +1,6 @@
 """Runs both servers, compares what they answer to a history, and shrinks one that differs."""
 
 import json
-import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -18,11 +17,11 @@ from .histories import Step
 from .kinds import NAMESPACE, WIDGET_CRD, WIDGETS, Kind
 from .player import Player
 
-SETTLE_S = 3.0
-"""How long the objects of a kind with a controller may differ."""
-POLL_S = 0.05
 SHOWN_CHARS_MAX = 400
+_LAST_DEFAULT = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/global-default"
 _VERSION = "response.body.metadata.resourceVersion"
+_OFF = "ValidatingAdmissionPolicy"
+"""Our plugin also type-checks policies, which is the job of Kubernetes' controller manager."""
 
 Servers = tuple[ApiServerProcess, ApiServerProcess]
 
@@ -49,12 +48,13 @@ def run(
 def both(directory: Path) -> Iterator[Servers]:
     """Run ours and the reference; ours emulates the reference's release."""
     with ExitStack() as running:
-        real = kube_apiserver.Reference(directory / "reference", "etcd", disabled_plugins="")
+        real = kube_apiserver.Reference(directory / "reference", "etcd", disabled_plugins=_OFF)
         real.path = str(Path(kube_apiserver.controller_manager()).with_name("kube-apiserver"))
         real.store_flags, real.flags = ("--unsafe-no-fsync",), ("--allow-privileged",)
+        real.flags += ("--api-audiences=https://kubernetes.default.svc.cluster.local",)
         running.enter_context(real.running())
         minor = releases.minor_of(real.request("GET", "/version")[1]["gitVersion"])
-        ours = ApiServerProcess(directory / "ours", "pybernetes", disabled_plugins="")
+        ours = ApiServerProcess(directory / "ours", "pybernetes", disabled_plugins=_OFF)
         ours.flags = (f"--emulated-version=1.{minor}", "--addons=false")
         ours.flags += ("--enable-priority-and-fairness=true", "--service-cidr=10.96.0.0/16")
         running.enter_context(ours.running())
@@ -63,6 +63,7 @@ def both(directory: Path) -> Iterator[Servers]:
             crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
             assert server.request("POST", crds, WIDGET_CRD)[0] == 201
         until(lambda: {each.request("GET", f"/apis/{WIDGETS}")[0] for each in (ours, real)}, {200})
+        until(lambda: {each.request("GET", _LAST_DEFAULT)[0] for each in (ours, real)}, {200})
         yield ours, real
 
 
@@ -82,7 +83,7 @@ def differences(
                     return history, {}
                 found = found or _differences(kind, "get", *objects)
             if not found and kind.has_controller:
-                found = _settled(kind, ours, real)
+                found = _differences(kind, "get", ours.settled(), real.settled())
             if found:
                 return history[:count], found
         views = zip(ours.views(), real.views(), strict=True) if kind.is_stored else ()
@@ -90,15 +91,6 @@ def differences(
             if found := _differences(kind, name, our_view, real_view):
                 return history, found
     return history, {}
-
-
-def _settled(kind: Kind, ours: Player, real: Player) -> dict[str, str]:
-    deadline_s = time.monotonic() + SETTLE_S
-    while True:
-        time.sleep(POLL_S)  # no event says that a controller has nothing to do
-        found = _differences(kind, "get", ours.get(), real.get())
-        if not found or time.monotonic() > deadline_s:
-            return found
 
 
 def _differences(kind: Kind, name: str, ours: Any, real: Any) -> dict[str, str]:

@@ -9,6 +9,8 @@ from pybernetes.schema.types import Type
 from tests.support.paths import ROOT
 from tests.support.sample_kinds import SampleKind, sample_kinds
 
+from .settling import SETTLED
+
 Json = dict[str, Any]
 
 NAMESPACE = "home"
@@ -57,7 +59,7 @@ class Kind:
     @property
     def has_controller(self) -> bool:
         """Whether the API server itself writes the status, a moment after each change."""
-        return self.name in ("CustomResourceDefinition", "APIService", "FlowSchema")
+        return self.name in SETTLED
 
     def manifest(self, number: int = 1) -> Json:
         obj = self.sample.make(number, NAMESPACE)

@@ -1,8 +1,9 @@
 """What the comparison leaves out, and why. docs/differences.md has the rows that are named here."""
 
+import json
 from typing import Any
 
-from . import known_network_storage, known_workloads
+from . import known_extensions, known_network_storage, known_workloads
 from .histories import Step
 from .kinds import Json, Kind
 
@@ -22,6 +23,8 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return True
     if known_network_storage.diverges(kind, step, ours, real):
         return True
+    if known_extensions.diverges(kind, step, ours, real):
+        return True
     # Row "Scale"
     entries = real["body"].get("metadata", {}).get("managedFields", [])
     managers = {
@@ -35,7 +38,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
 
 def comparable(kind: Kind, seen: Json) -> Json:
     """Return a response without the parts that differ on purpose."""
-    body = known_workloads.comparable(kind, seen["body"])
+    body = known_extensions.comparable(kind, known_workloads.comparable(kind, seen["body"]))
     if body.get("status") == "Failure":
         # Messages quote Go values, and their wording changes with each release.
         body.pop("message", "")
@@ -58,4 +61,6 @@ def _without_versions(tree: Any) -> Any:
         return [_without_versions(item) for item in tree]
     if not isinstance(tree, dict):
         return tree
+    if tree.get("manager") == "kube-apiserver":  # it owns a time only if the second has changed
+        return json.loads(json.dumps(tree).replace('"f:lastTransitionTime": {}, ', ""))
     return {key: key == "resourceVersion" or _without_versions(tree[key]) for key in tree}

@@ -1,6 +1,8 @@
 """Plays a history on one server, and records what a client sees."""
 
+from collections import defaultdict
 from collections.abc import Iterator
+from itertools import count
 from typing import Any
 from urllib.parse import urlencode
 
@@ -12,6 +14,7 @@ from tests.support.waiting import until
 from .histories import Step
 from .kinds import Json, Kind
 from .masks import Masks
+from .settling import SETTLED
 
 _METHODS = {"create": "POST", "update": "PUT", "replace": "PUT", "delete": "DELETE"}
 _PATCHES = {
@@ -22,12 +25,15 @@ _PATCHES = {
 }
 _TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
 _MERGE = {"Content-Type": _PATCHES["merge"]}
+_PLAYS: dict[int, Iterator[int]] = defaultdict(count)
 
 
 class Player:
     def __init__(self, server: ApiServerProcess, kind: Kind) -> None:
         self._server, self._kind, self._mask = server, kind, Masks()
-        self._name = kind.manifest()["metadata"].get("name")
+        self._name = self._sample_name = kind.manifest()["metadata"].get("name")
+        if kind.name == "FlowSchema":  # Kubernetes writes a name's status six times a minute
+            self._name += f"-{next(_PLAYS[id(server)])}"
         self._path = f"{kind.collection}/{self._name}"
         self._selected = f"{kind.collection}?fieldSelector=metadata.name%3D{self._name}"
         self._since = ""
@@ -52,10 +58,23 @@ class Player:
             body = live if status == 200 else body
         media = {"Content-Type": _PATCHES.get(step.verb, "application/json")}
         method, body = _METHODS.get(step.verb, "PATCH"), step.edited(body)
+        if self._name != self._sample_name:
+            names = map(orjson.dumps, (self._sample_name, self._name))
+            body = orjson.loads(orjson.dumps(body).replace(*names))
         return self._seen(method, f"{path}?{urlencode(step.query)}", body, media)
 
     def get(self) -> Json:
         return self._seen("GET", self._path)
+
+    def settled(self) -> Json:
+        """Return the object once the server's own controllers have nothing left to write."""
+
+        def is_settled() -> bool:
+            status, obj = self._server.request("GET", self._path)
+            return status == 404 or SETTLED[self._kind.name](obj)
+
+        until(is_settled, True)
+        return self.get()
 
     def views(self) -> Iterator[tuple[str, Any]]:
         """Yield the object in each of the other ways to read it."""
@@ -75,6 +94,11 @@ class Player:
         seen = {"code": response.status, "warnings": self._mask(warnings)}
         if reply.get("status") == "Failure":
             return {**seen, "body": Masks()(reply)}  # its message must not shift the numbers
+        if reply.get("kind") == "TokenRequest":  # it has the UID of an object that may be older
+            reply["metadata"]["creationTimestamp"] = Masks()(reply["metadata"]["creationTimestamp"])
+        if reply.get("kind") == "SelfSubjectRulesReview":  # Kubernetes iterates over a map
+            for key in ("resourceRules", "nonResourceRules"):
+                reply["status"][key].sort(key=lambda rule: sorted(rule.items()))
         if "items" in reply or "rows" in reply:  # the revision of a store that others write to
             reply["metadata"]["resourceVersion"] = reply["metadata"]["resourceVersion"].isdigit()
         return {**seen, "body": self._mask(reply)}
@@ -99,6 +123,8 @@ class Player:
             self._server.request("DELETE", path, {"gracePeriodSeconds": 0})
             empty = {"metadata": {"finalizers": None}}
             status, obj = self._server.request("PATCH", path, empty, headers=_MERGE)
+            if status == 422:  # a CRD whose storedVersions forbid other updates
+                self._server.request("PATCH", f"{path}/status", empty, headers=_MERGE)
             if status == 200 and self._kind.name == "Namespace":
                 self._server.request("PUT", f"{path}/finalize", {**obj, "spec": {}})
             return status

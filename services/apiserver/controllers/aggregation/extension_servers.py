@@ -145,7 +145,8 @@ class ExtensionServers:
         async with TaskGroup() as tasks:
             for name, tree in remote.items():
                 inputs, state = self._inputs(tree), self._states.get(name)
-                if state is None or state.inputs != inputs or state.due_s <= now_s:
+                is_due = state is None or state.inputs != inputs or state.due_s <= now_s
+                if is_due or self._is_overwritten(tree):
                     failures = state.failures if state is not None and state.inputs == inputs else 0
                     self._states[name] = _State(inputs, now_s + CHECK_INTERVAL_S, failures)
                     tasks.create_task(self._check(name, tree), name=f"check-{name}")
@@ -159,6 +160,14 @@ class ExtensionServers:
         prefix = paths.collection(SLICES, namespace)
         slices = self._caches.of(SLICES).select(prefix, selection)
         return None if service is None else service.tree(), [each.tree() for each in slices]
+
+    def _is_overwritten(self, apiservice: Json) -> bool:
+        """Return whether the condition is missing, or contradicts the Service's state."""
+        reference = trees.members(apiservice, "spec.service")
+        failure = conditions.check_service(reference, *self._service_and_slices(apiservice))
+        if failure is None:
+            return not trees.items(apiservice, "status.conditions")
+        return conditions.with_condition(apiservice, failure, self._clock.now()) is not None
 
     def _inputs(self, apiservice: Json) -> CheckInputs:
         service, slices = self._service_and_slices(apiservice)

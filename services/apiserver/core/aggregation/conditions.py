@@ -77,8 +77,8 @@ def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | No
         return None
     since = timestamps.format(now)
     if old is not None and old.get("status") == new.status:
-        since = old.get("lastTransitionTime") or since
-    condition = {"type": AVAILABLE, "lastTransitionTime": since, **fields}
+        since = old.get("lastTransitionTime", "")
+    condition = {"type": AVAILABLE, **({"lastTransitionTime": since} if since else {}), **fields}
     conditions: list[Any] = [
         condition if each is old else each for each in trees.items(apiservice, "status.conditions")
     ]

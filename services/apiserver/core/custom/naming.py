@@ -18,7 +18,7 @@ from ..rules.certificate_rules import chain_fault
 from . import approval
 from .definition import Definition, Names
 
-_BUNDLE: Final = "spec.conversion.webhook.clientConfig.caBundle"
+BUNDLE: Final = "spec.conversion.webhook.clientConfig.caBundle"
 _OF_RESOURCES: Final = (("plural", "Plural"), ("singular", "Singular"))
 _OF_KINDS: Final = (("kind", "Kind"), ("listKind", "ListKind"))
 
@@ -95,7 +95,7 @@ def compute_status(tree: Json, used: tuple[Container[str], Container[str]], now:
         )
         if conflict:
             reason, message = "NotAccepted", "not all names are accepted"
-        elif not _is_valid_bundle(trees.text(tree, _BUNDLE)):
+        elif bundle_fault(tree):
             state, reason = "False", "InvalidCABundle"
             message = "The conversion webhook CABundle is invalid"
         updated = conditions.put(
@@ -110,11 +110,9 @@ def compute_status(tree: Json, used: tuple[Container[str], Container[str]], now:
     return status
 
 
-def _is_valid_bundle(bundle: str) -> bool:
-    """Return whether a base64 CA bundle is valid or empty."""
-    if not bundle:
-        return True
-    return not chain_fault(base64.b64decode(bundle))
+def bundle_fault(tree: Json) -> str:
+    """Return what is wrong with the CA bundle of a CRD's conversion webhook, if it has one."""
+    return chain_fault(base64.b64decode(trees.text(tree, BUNDLE)))
 
 
 def _accepted(

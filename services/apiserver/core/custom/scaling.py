@@ -63,8 +63,8 @@ class Paths:
 
     def missing_replicas_error(self) -> Internal:
         """Return the error for reading a Scale whose spec replicas field is unset."""
-        field = f'the spec replicas field "{self.replicas}" does not exist'
-        return Internal(f"Internal error occurred: {field}")
+        text = f'the spec replicas field "{self.replicas}" does not exist'
+        return Internal(f"Internal error occurred: {text}", details={"causes": [{"message": text}]})
 
     def empty_replicas_error(self) -> BadRequest:
         """Return the error for a Scale update that leaves the spec replicas field unset."""

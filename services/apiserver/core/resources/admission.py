@@ -68,7 +68,7 @@ def _webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
         ("failurePolicy", admission_rules.FAILURE_POLICIES),
         ("matchPolicy", admission_rules.MATCH_POLICIES),
     ):
-        yield from checks.one_of(f"{path}.{key}", webhook.get(key), supported)
+        yield from checks.unset_or_one_of(f"{path}.{key}", webhook.get(key), supported)
     effects, field = webhook.get("sideEffects"), f"{path}.sideEffects"
     if effects is None:
         yield checks.required(field, f"must specify one of {', '.join(_SIDE_EFFECTS)}")
@@ -83,7 +83,7 @@ def _webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
     if is_mutating:
         policy = webhook.get("reinvocationPolicy")
         supported = admission_rules.REINVOCATION_POLICIES
-        yield from checks.one_of(f"{path}.reinvocationPolicy", policy, supported)
+        yield from checks.unset_or_one_of(f"{path}.reinvocationPolicy", policy, supported)
     config = trees.members(webhook, "clientConfig")
     yield from webhook_rules.client_config(f"{path}.clientConfig", config)
     match_conditions = trees.items(webhook, "matchConditions")

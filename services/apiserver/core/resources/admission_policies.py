@@ -163,7 +163,7 @@ def _compiler(spec: Json, *, composes: bool) -> "Compiler":
 def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Causes:
     spec = trees.members(obj, "spec")
     policies = admission_rules.FAILURE_POLICIES
-    yield from checks.required_one_of("spec.failurePolicy", spec.get("failurePolicy"), policies)
+    yield from checks.unset_or_one_of("spec.failurePolicy", spec.get("failurePolicy"), policies)
     if spec.get("paramKind") is not None:
         yield from _kind("spec.paramKind", spec["paramKind"])
     field, constraints = "spec.matchConstraints", spec.get("matchConstraints")
@@ -239,7 +239,7 @@ def _validation(path: str, validation: Json, compiler: "Compiler") -> Causes:
                 yield checks.invalid(f"{path}.{key}", text, fault)
         elif re.search(r"[\n\r]", text.strip()):
             yield checks.invalid(f"{path}.{key}", text, "must not contain line breaks")
-    yield from checks.one_of(f"{path}.reason", validation.get("reason"), _REASONS)
+    yield from checks.unset_or_one_of(f"{path}.reason", validation.get("reason"), _REASONS)
 
 
 def _audit(path: str, annotation: Json, policy: str, compiler: "Compiler") -> Causes:

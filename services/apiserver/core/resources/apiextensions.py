@@ -11,9 +11,8 @@ from typing import Any, Final
 from pybernetes.machinery import conditions, names, timestamps
 from pybernetes.machinery.resource import Json
 
-from .. import columns as cols
 from .. import trees
-from ..custom import approval, crd_finalizer, schema_rules
+from ..custom import approval, crd_finalizer, naming, schema_rules
 from ..custom.definition import FINALIZER
 from ..resource import Context, Strategy
 from ..rules import checks, webhook_rules
@@ -56,14 +55,17 @@ class CustomResourceDefinitions(Strategy):
     has_generation = True
     needs_resource_version = True
     allows_unqualified_finalizers = True
-    columns = (cols.NAME, cols.CREATED_AT)
 
     def default(self, obj: Json) -> None:
-        """Default `singular` and `listKind` from the kind."""
+        """Default `singular` and `listKind` from the kind, and status.storedVersions."""
         crd_names = trees.ensure(trees.ensure(obj, "spec"), "names")
         if kind := crd_names.get("kind"):
             crd_names.setdefault("singular", kind.lower())
             crd_names.setdefault("listKind", f"{kind}List")
+        if trees.at(obj, "spec.conversion.webhook") == {}:
+            del obj["spec"]["conversion"]["webhook"]
+        if not trees.items(obj, "status.storedVersions") and (stored := _stored(obj)):
+            trees.ensure(obj, "status")["storedVersions"] = stored[:1]
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Initialize status.storedVersions with the storage version."""
@@ -76,7 +78,7 @@ class CustomResourceDefinitions(Strategy):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Add the storage version to status.storedVersions."""
         super().prepare_for_update(new, old, ctx)
-        if ctx.subresource != "status":
+        if ctx.subresource != "status" or not trees.items(new, "status.storedVersions"):
             status = trees.ensure(new, "status")
             stored_versions = trees.items(status, "storedVersions")
             added = [name for name in _stored(new)[:1] if name not in stored_versions]
@@ -94,12 +96,13 @@ class CustomResourceDefinitions(Strategy):
         )
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """Require the name to be `<plural>.<group>`."""
-        spec = trees.members(obj, "spec")
-        expected = f"{trees.text(spec, 'names.plural')}.{spec.get('group') or ''}"
-        if trees.name_of(obj) != expected:
-            detail = 'must be spec.names.plural+"."+spec.group'
-            yield checks.invalid("metadata.name", trees.name_of(obj), detail)
+        """Require a new CRD's name to be `<plural>.<group>`; both parts are immutable."""
+        if trees.text(obj, "metadata.resourceVersion"):
+            return
+        expected = f"{trees.text(obj, 'spec.names.plural')}.{trees.text(obj, 'spec.group')}"
+        for field in ("metadata.generateName", "metadata.name"):
+            if (name := trees.text(obj, field)) and name != expected:
+                yield checks.invalid(field, name, 'must be spec.names.plural+"."+spec.group')
 
     def validate(self, obj: Json) -> Causes:
         """Validate the group, scope, versions, names and conversion."""
@@ -122,6 +125,8 @@ class CustomResourceDefinitions(Strategy):
             has_status = trees.at(version, "subresources.status") is not None
             per_version = trees.without(version, *shared)
             yield from _content(path, per_version, {}, has_status=has_status)
+        if versions and (first := versions[0].get("name")):
+            yield from _label("spec.version", first)
         if len({version.get("name") for version in versions}) < len(versions):
             yield checks.invalid("spec.versions", versions, "must contain unique version names")
         if len(_stored(obj)) != 1:
@@ -137,8 +142,10 @@ class CustomResourceDefinitions(Strategy):
         )
         yield from _content("spec", shared, _SHARED, has_status=has_status)
         yield from _conversion("spec.conversion", trees.members(spec, "conversion"))
-        yield from _stored_versions(obj)
         if spec.get("preserveUnknownFields"):
+            if (strategy := trees.text(spec, "conversion.strategy")) != "None":
+                detail = "must be None if spec.preserveUnknownFields is true"
+                yield checks.invalid("spec.conversion.strategy", strategy, detail)
             yield checks.invalid(
                 "spec.preserveUnknownFields",
                 True,
@@ -148,6 +155,7 @@ class CustomResourceDefinitions(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Forbid `$schema`, and require the API approval annotation in Kubernetes' own groups."""
+        yield from _stored_versions(obj)
         yield from _dialects(obj)
         yield from approval.check(trees.text(obj, "spec.group"), trees.annotations_of(obj))
 
@@ -164,7 +172,12 @@ class CustomResourceDefinitions(Strategy):
             "spec.group",
             "spec.names.plural",
         ):
-            yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
+            yield from checks.immutable(path, trees.text(new, path), trees.text(old, path))
+        yield from _stored_versions(new)
+        if is_served and not naming.bundle_fault(old) and (fault := naming.bundle_fault(new)):
+            field = "spec.conversion.webhookClientConfig.caBundle"
+            if trees.text(new, "spec.conversion.strategy") == "Webhook":
+                yield checks.invalid(field, trees.text(new, naming.BUNDLE), fault)
         if not any(_dialects(old)):
             yield from _dialects(new)
         annotations = trees.annotations_of(new), trees.annotations_of(old)
@@ -244,13 +257,17 @@ def _content(
     for item_path, column in trees.indexed(version_spec, "additionalPrinterColumns", f"{path}."):
         yield from _column(item_path, column)
     fields = trees.items(version_spec, "selectableFields")
+    if fields and schema is None:
+        detail = "may only be set when validations.schema is included"
+        yield checks.invalid(f"{path}.selectableFields", "", detail)
+        return
     for index, selectable in enumerate(fields):
         item_path, json_path = (
             f"{path}.selectableFields[{index}].jsonPath",
             selectable.get("jsonPath"),
         )
-        yield from _selectable(item_path, json_path or "", schema or {})
-        if selectable in fields[:index]:
+        yield from _selectable(item_path, json_path or "", schema)
+        if json_path and selectable in fields[:index]:
             yield checks.duplicate(item_path, json_path)
     if len(fields) > SELECTABLE_FIELDS_MAX:
         yield checks.too_many(f"{path}.selectableFields", len(fields), SELECTABLE_FIELDS_MAX)
@@ -315,7 +332,7 @@ def _selectable(field: str, path: str, schema: Json) -> Causes:
 
 def _names(path: str, crd_names: Json) -> Causes:
     for key in ("plural", "singular"):
-        yield from _label(f"{path}.{key}", crd_names.get(key))
+        yield from _label(f"{path}.{key}", crd_names[key]) if crd_names.get(key) else ()
     for key in ("kind", "listKind"):
         value = crd_names.get(key) or ""
         if value and (messages := names.dns1035_label(value.lower())):
@@ -330,8 +347,8 @@ def _names(path: str, crd_names: Json) -> Causes:
         yield from _label(item_path, value)
 
 
-def _label(field: str, value: str | None) -> Causes:
-    if value and (messages := names.dns1035_label(value)):
+def _label(field: str, value: str) -> Causes:
+    if messages := names.dns1035_label(value):
         yield checks.invalid(field, value, ",".join(messages))
 
 
@@ -364,6 +381,10 @@ def _stored_versions(obj: Json) -> Causes:
         yield checks.invalid(
             field, stored_versions or None, "must have at least one stored version"
         )
+        return
+    for name in _stored(obj):
+        if name not in stored_versions:
+            yield checks.invalid(field, stored_versions, f"must have the storage version {name}")
     version_names = {version_spec.get("name") for version_spec in trees.items(obj, "spec.versions")}
     for index, name in enumerate(stored_versions):
         if name not in version_names:

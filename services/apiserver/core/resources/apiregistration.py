@@ -4,13 +4,15 @@ Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/{registry,apis}/apireg
 """
 
 import base64
+from collections.abc import Sequence
 
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import trees
-from ..resource import OBJECT_METADATA, Strategy
+from ..aggregation.conditions import LOCAL, with_condition
+from ..resource import Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
 
@@ -25,7 +27,7 @@ class ApiServices(Strategy):
     allows_unqualified_finalizers = True
     skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA
+    status_preserves = ("labels", "annotations", "finalizers", "ownerReferences")
     needs_resource_version = True
     name_rule = staticmethod(names.path_segment)
     columns = (
@@ -37,13 +39,23 @@ class ApiServices(Strategy):
         cols.AGE,
     )
 
+    def prepare_for_create(self, obj: Json, ctx: Context) -> None:
+        """Clear the status; a local APIService is Available at once."""
+        super().prepare_for_create(obj, ctx)
+        if trees.at(obj, "spec.service") is None:
+            obj |= with_condition(obj, LOCAL, ctx.now) or {}
+
+    def unowned(self, subresource: str) -> Sequence[str]:
+        return ("spec", "metadata") if subresource else ("status",)
+
     def validate_metadata(self, obj: Json) -> Causes:
         """Require the name to be `<version>.<group>`."""
-        version, group = trees.text(obj, "spec.version"), trees.text(obj, "spec.group")
-        name = trees.name_of(obj)
-        if name != f"{version}.{group}" and not names.path_segment(name):
-            detail = f'must be `spec.version+"."+spec.group`: "{version}.{group}"'
-            yield checks.invalid("metadata.name", name, detail)
+        expected = f"{trees.text(obj, 'spec.version')}.{trees.text(obj, 'spec.group')}"
+        for field in ("metadata.generateName", "metadata.name"):
+            name = trees.text(obj, field)
+            if name and name != expected and not names.path_segment(name):
+                detail = f'must be `spec.version+"."+spec.group`: "{expected}"'
+                yield checks.invalid(field, name, detail)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the group, version, priorities, Service reference and TLS settings."""

@@ -3,17 +3,16 @@
 Source: Kubernetes pkg/apis/autoscaling/validation/validation.go.
 """
 
-import copy
 from typing import Final
 
 from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import Strategy
+from ..resource import Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from ..writing import convert
+from ..writing import convert, hpa_behavior
 from . import autoscaler_columns
 from .requirements import validate_container_resource_name
 
@@ -26,18 +25,6 @@ _POLICY_TYPES = ("Percent", "Pods")
 _WINDOW_MAX_S = 3600
 _PERIOD_MAX_S = 1800
 _VALUE_OR_UTILIZATION = "a target raw value {} a target utilization"
-_SCALE_UP: Json = {
-    "stabilizationWindowSeconds": 0,
-    "selectPolicy": "Max",
-    "policies": [
-        {"type": "Pods", "value": 4, "periodSeconds": 15},
-        {"type": "Percent", "value": 100, "periodSeconds": 15},
-    ],
-}
-_SCALE_DOWN: Json = {
-    "selectPolicy": "Max",
-    "policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}],
-}
 
 
 class HorizontalPodAutoscalers(Strategy):
@@ -51,52 +38,77 @@ class HorizontalPodAutoscalers(Strategy):
         """Default minReplicas, the CPU metric and the scaling behavior."""
         spec = trees.ensure(obj, "spec")
         spec.setdefault("minReplicas", 1)
-        if obj.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version:
-            return  # v1 lacks the other fields; conversion defaults them
+        if _is_v1(obj):
+            _replace_by_v1(obj, _as_v2(obj))
+            return
+        if not convert.ANNOTATIONS.isdisjoint(annotations := trees.annotations_of(obj)):
+            obj["metadata"]["annotations"] = trees.without(annotations, *convert.ANNOTATIONS)
+            if not obj["metadata"]["annotations"]:
+                del obj["metadata"]["annotations"]
         if not spec.get("metrics"):
             spec["metrics"] = [convert.default_metric()]
-        behavior = spec.get("behavior")
-        if isinstance(behavior, dict):
-            for key, defaults in (("scaleUp", _SCALE_UP), ("scaleDown", _SCALE_DOWN)):
-                rule = trees.ensure(behavior, key)
-                for member, value in defaults.items():
-                    rule.setdefault(member, copy.deepcopy(value))
+        if "behavior" in spec:
+            spec["behavior"] = hpa_behavior.with_defaults(spec["behavior"])
+
+    def prepare_for_create(self, obj: Json, ctx: Context) -> None:
+        converted = _as_v2(obj)
+        super().prepare_for_create(converted, ctx)
+        _replace_by_v1(obj, converted)
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        """Compare in v2, since v1 has parts of both spec and status in annotations."""
+        converted = _as_v2(new)
+        super().prepare_for_update(converted, _as_v2(old), ctx)
+        _replace_by_v1(new, converted)
 
     def validate(self, obj: Json) -> Causes:
-        spec = trees.members(obj, "spec")
+        spec = trees.members(_as_v2(obj), "spec")
         min_replicas, max_replicas = spec.get("minReplicas"), spec.get("maxReplicas") or 0
         yield from checks.at_least("spec.minReplicas", min_replicas, 1)
-        if max_replicas < 1:
-            yield checks.invalid("spec.maxReplicas", max_replicas, "must be greater than 0")
+        if max_replicas:
+            yield from checks.at_least("spec.maxReplicas", max_replicas, 1)
+        else:
+            yield checks.required("spec.maxReplicas", "must be set and greater than 0")
         if min_replicas is not None and max_replicas < min_replicas:
             text = "must be greater than or equal to `minReplicas`"
             yield checks.invalid("spec.maxReplicas", max_replicas, text)
         yield from _validate_reference(trees.members(spec, "scaleTargetRef"), "spec.scaleTargetRef")
         for path, metric in trees.indexed(spec, "metrics", "spec."):
             yield from _validate_metric(metric, path)
+        types = {metric.get("type") for metric in trees.items(spec, "metrics")}
+        if min_replicas == 0 and not types & {"Object", "External"}:
+            text = "must specify at least one Object or External metric to support scaling to zero"
+            yield checks.forbidden("spec.metrics", f"{text} replicas")
         for key in ("scaleUp", "scaleDown"):
             if (scaling_rules := trees.at(spec, f"behavior.{key}")) is not None:
                 yield from _validate_scaling(scaling_rules, f"spec.behavior.{key}")
 
     def validate_create(self, obj: Json) -> Causes:
-        """Require an API group in scaleTargetRef, and a positive CPU target in v1."""
+        """Require an API group in scaleTargetRef."""
         yield from _validate_target_group(obj)
-        yield from _validate_cpu_target(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Require an API group if the target's type changes, and non-negative replica counts."""
         if _target_type(new) != _target_type(old):
             yield from _validate_target_group(new)
-        yield from checks.introduced(_validate_cpu_target, new, old)
         for key in ("currentReplicas", "desiredReplicas") if subresource == "status" else ():
             yield from checks.at_least(f"status.{key}", trees.at(new, f"status.{key}"), 0)
 
 
-def _validate_cpu_target(autoscaler: Json) -> Causes:
-    """Validate v1's target, which Kubernetes reports under its path in v2."""
-    utilization = trees.at(autoscaler, "spec.targetCPUUtilizationPercentage")
-    target = {"type": "Utilization", "averageUtilization": utilization}
-    yield from _validate_target(target, "spec.metrics[0].resource.target")
+def _is_v1(autoscaler: Json) -> bool:
+    return autoscaler.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version
+
+
+def _as_v2(autoscaler: Json) -> Json:
+    if _is_v1(autoscaler):
+        return convert.to_storage(autoscaler, convert.OLD_AUTOSCALERS)
+    return autoscaler
+
+
+def _replace_by_v1(autoscaler: Json, converted: Json) -> None:
+    """Replace a v1 object's content, in place, by that of its conversion to v2."""
+    if converted is not autoscaler:
+        autoscaler.update(convert.from_storage(converted, convert.OLD_AUTOSCALERS))
 
 
 def _target_type(autoscaler: Json) -> tuple[str, str]:

@@ -6,7 +6,7 @@ Source: Kubernetes pkg/registry/certificates, pkg/apis/certificates/validation.
 """
 
 import base64
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar, Final
 
@@ -111,6 +111,10 @@ class CertificateSigningRequests(Strategy):
         if conditions:
             status["conditions"] = _with_timestamps(conditions, before, ctx.now)
 
+    def unowned(self, subresource: str) -> Sequence[str]:
+        kept = {"status": "status.conditions", "approval": "status.certificate"}
+        return "spec", kept.get(subresource, "status")
+
     def validate(self, obj: Json) -> Causes:
         """Validate the PEM request, usages, signerName, expiration and conditions."""
         spec = trees.members(obj, "spec")
@@ -137,7 +141,7 @@ class CertificateSigningRequests(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid removing Approved, Denied or Failed, and changing an issued certificate."""
         after, before = trees.members(new, "status"), trees.members(old, "status")
-        if subresource == "status":
+        if subresource == "status":  # `validate` does not run
             yield from _status(after)
         for kind in _FINAL:
             if len(_of_type(after, kind)) < len(_of_type(before, kind)):

@@ -129,7 +129,6 @@ class PriorityLevels(Strategy):
         if (trees.name_of(obj) == _EXEMPT) != (type_ == "Exempt"):
             detail = "must be 'Exempt' if and only if `name` is 'exempt'"
             yield checks.invalid("spec.type", type_ or "", detail)
-        yield from checks.required_one_of("spec.type", type_, ("Exempt", "Limited"))
         if type_ == "Exempt":
             if limited is not None:
                 yield checks.forbidden("spec.limited", "must be nil if the type is not Limited")
@@ -144,6 +143,8 @@ class PriorityLevels(Strategy):
                 yield checks.required("spec.limited", "must not be empty when type is Limited")
             else:
                 yield from _limited(limited)
+        else:
+            yield checks.not_supported("spec.type", type_ or "", ("Exempt", "Limited"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Require unique, non-empty condition types."""
@@ -179,8 +180,8 @@ def _rule(path: str, rule: Json) -> Causes:
         yield from checks.all_or_some(
             f"{item_path}.nonResourceURLs", urls, "non-resource URLs", detail
         )
-        for index, url in enumerate(urls):
-            if url != "*" and (fault := _url_fault(url)):
+        for index, url in enumerate(urls if "*" not in urls else ()):
+            if fault := _url_fault(url):
                 yield checks.invalid(f"{item_path}.nonResourceURLs[{index}]", url, fault)
 
 
@@ -259,7 +260,8 @@ def _limited(limited: Json) -> Causes:
     yield from _non_negative(f"{path}.nominalConcurrencyShares", shares)
     response = trees.members(limited, "limitResponse")
     queuing, type_ = response.get("queuing"), response.get("type")
-    yield from checks.required_one_of(f"{path}.limitResponse.type", type_, ("Queue", "Reject"))
+    if type_ not in ("Queue", "Reject"):
+        yield checks.not_supported(f"{path}.limitResponse.type", type_ or "", ("Queue", "Reject"))
     if type_ == "Reject" and queuing is not None:
         detail = "must be nil if limited.limitResponse.type is not Limited"
         yield checks.forbidden(_QUEUING, detail)
@@ -301,7 +303,7 @@ def _queuing(queuing: Json) -> Causes:
 
 def _number(obj: Json, path: str) -> Any:
     value = trees.at(obj, path)
-    return str(value) if value is not None else cols.NONE
+    return value if value is not None else cols.NONE
 
 
 def _dangling(obj: Json) -> str:

@@ -25,7 +25,6 @@ class Roles(Strategy):
     skips_schema_validation = True
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
-    columns = (cols.NAME, cols.CREATED_AT)
     allows_non_resource_urls = False
 
     def validate(self, obj: Json) -> Causes:
@@ -68,7 +67,8 @@ class ClusterRoles(Roles):
             detail = "at least one clusterRoleSelector required if aggregationRule is non-nil"
             yield checks.required(field, detail)
         for path, selector in trees.indexed(obj, field):
-            yield from checks.label_selector(path, selector)
+            if causes := list(checks.label_selector(path, selector)):
+                yield from (*causes, checks.invalid(path, None, "invalid label selector."))
 
 
 def _subjects(kind: str) -> cols.Column:

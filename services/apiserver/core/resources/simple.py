@@ -7,7 +7,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import trees
-from ..resource import Strategy
+from ..resource import Context, Strategy
 from ..rules.checks import Causes
 from .podspec import default_template, validate_template
 
@@ -42,13 +42,16 @@ class ServiceAccounts(Strategy):
     skips_schema_validation = True
     columns = (cols.NAME, cols.AGE)
 
-    def default(self, obj: Json) -> None:
+    def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Keep only the name of each Secret reference; they are in the ServiceAccount's
         namespace.
         """
         for secret in trees.items(obj, "secrets"):
             for key in [key for key in secret if key != "name"]:
                 del secret[key]
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        self.prepare_for_create(new, ctx)
 
 
 class PodTemplates(Strategy):

@@ -39,12 +39,12 @@ def rule(path: str, rule_spec: Json) -> Causes:
         if not version:
             yield checks.required(f"{path}.apiVersions[{index}]")
     yield from _resources(f"{path}.resources", trees.items(rule_spec, "resources"))
-    yield from checks.one_of(f"{path}.scope", rule_spec.get("scope"), _SCOPES)
+    yield from checks.unset_or_one_of(f"{path}.scope", rule_spec.get("scope"), _SCOPES)
 
 
 def match_resources(path: str, match_spec: Json) -> Causes:
     """Validate a policy's matchResources: selectors, resourceRules and excludeResourceRules."""
-    yield from checks.required_one_of(
+    yield from checks.unset_or_one_of(
         f"{path}.matchPolicy", match_spec.get("matchPolicy"), MATCH_POLICIES
     )
     for key in ("namespaceSelector", "objectSelector"):

@@ -3,9 +3,8 @@
 Events are stored as v1 and served as events.k8s.io/v1 too; HorizontalPodAutoscalers are stored as
 autoscaling/v2 and served as v1 too. All other kinds are stored as they are served.
 
-Fields that autoscaling/v1 lacks round-trip through annotations, as in Kubernetes. Differs:
-`behavior` has v2's form. Source: Kubernetes pkg/apis/events/v1/conversion.go,
-pkg/apis/autoscaling/v1.
+Fields that autoscaling/v1 lacks round-trip through annotations, as in Kubernetes.
+Source: Kubernetes pkg/apis/events/v1/conversion.go, pkg/apis/autoscaling/v1.
 """
 
 import json
@@ -14,11 +13,12 @@ from typing import Any
 
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import scheme
+from pybernetes.schema.normalise import normalise
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
 from .. import trees
-from . import hpa_metrics
+from . import hpa_behavior, hpa_metrics
 
 _Converter = Callable[[Json], Json]
 
@@ -52,6 +52,8 @@ _USAGES = "autoscaling.alpha.kubernetes.io/metrics"
 _BEHAVIOR = "autoscaling.alpha.kubernetes.io/behavior"
 _CONDITIONS = "autoscaling.alpha.kubernetes.io/conditions"
 _CURRENT_METRICS = "autoscaling.alpha.kubernetes.io/current-metrics"
+ANNOTATIONS = frozenset({_USAGES, _BEHAVIOR, _CONDITIONS, _CURRENT_METRICS})
+"""The annotations that exist only in autoscaling/v1."""
 
 
 def storage_of(resource: Resource) -> Resource:
@@ -114,23 +116,36 @@ def _event_from_storage(event: Json) -> Json:
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
     spec, status = dict(trees.members(autoscaler, "spec")), trees.members(autoscaler, "status")
     annotations = dict(trees.annotations_of(autoscaler))
-    metrics = hpa_metrics.to_v2(_pop_annotation(annotations, _USAGES), "target")
+    usages, behavior, current, conditions = (
+        _pop_annotation(annotations, key)
+        for key in (_USAGES, _BEHAVIOR, _CURRENT_METRICS, _CONDITIONS)
+    )
+    metrics = _checked("Spec", "metrics", hpa_metrics.to_v2(usages, "target")) or []
     utilization = spec.pop("targetCPUUtilizationPercentage", None)
     if utilization is not None:
         metrics.append(_cpu_metric("target", utilization))
     spec["metrics"] = metrics or [default_metric()]
-    if behavior := _pop_annotation(annotations, _BEHAVIOR):
-        spec["behavior"] = behavior
-    status = dict(status)
-    current = hpa_metrics.to_v2(_pop_annotation(annotations, _CURRENT_METRICS), "current")
+    if behavior := _checked("Spec", "behavior", hpa_behavior.to_v2(behavior)):
+        spec["behavior"] = hpa_behavior.with_defaults(behavior)
+    status = {key: value for key, value in status.items() if value or key != "currentReplicas"}
+    current = _checked("Status", "currentMetrics", hpa_metrics.to_v2(current, "current"))
     cpu_utilization = status.pop("currentCPUUtilizationPercentage", None)
-    if cpu_utilization is not None:
-        current.append(_cpu_metric("current", cpu_utilization))
+    if not current and cpu_utilization is not None:
+        current = [_cpu_metric("current", cpu_utilization)]
     if current:
         status["currentMetrics"] = current
-    if conditions := _pop_annotation(annotations, _CONDITIONS):
+    if conditions := _checked("Status", "conditions", conditions):
         status["conditions"] = conditions
     return _reassembled(autoscaler, "autoscaling/v2", annotations, spec, status)
+
+
+def _checked(part: str, key: str, value: Any) -> Any:
+    """Return an annotation's value as a normalised field of v2; None if it does not fit."""
+    if not value:
+        return None
+    tree, type_ = {key: value}, scheme.load().types[f"autoscaling.v2.HorizontalPodAutoscaler{part}"]
+    problems = normalise(type_, tree)
+    return tree.get(key) if all(each.code == "unknown" for each in problems) else None
 
 
 def _autoscaler_from_storage(autoscaler: Json) -> Json:
@@ -140,20 +155,28 @@ def _autoscaler_from_storage(autoscaler: Json) -> Json:
     utilization, metrics = _split_cpu(spec.pop("metrics", None) or [], "target")
     if utilization is not None:
         spec["targetCPUUtilizationPercentage"] = utilization
-    cpu_utilization, current = _split_cpu(status.pop("currentMetrics", None) or [], "current")
+    current = status.pop("currentMetrics", None) or []
+    cpu_utilization, _ = _split_cpu(current[::-1], "current")
     if cpu_utilization is not None:
         status["currentCPUUtilizationPercentage"] = cpu_utilization
     status.setdefault("currentReplicas", 0)
     status.setdefault("desiredReplicas", 0)
     for key, value in (
         (_USAGES, hpa_metrics.to_v1(metrics, "target")),
-        (_BEHAVIOR, spec.pop("behavior", None)),
+        (_BEHAVIOR, hpa_behavior.to_v1(spec.pop("behavior", None))),
         (_CURRENT_METRICS, hpa_metrics.to_v1(current, "current")),
-        (_CONDITIONS, status.pop("conditions", None)),
+        (_CONDITIONS, [_condition_to_v1(each) for each in status.pop("conditions", ())]),
     ):
         if value:
-            annotations[key] = json.dumps(value, separators=(",", ":"))
+            annotations[key] = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
     return _reassembled(autoscaler, "autoscaling/v1", annotations, spec, status)
+
+
+def _condition_to_v1(condition: Any) -> Any:
+    """Order the fields as Go does."""
+    head = {"type": "", "status": "", "lastTransitionTime": None}
+    tail = {key: None for key in ("reason", "message") if trees.text(condition, key)}
+    return head | tail | condition if isinstance(condition, dict) else condition
 
 
 def _reassembled(obj: Json, api_version: str, annotations: Json, spec: Json, status: Json) -> Json:
@@ -167,13 +190,11 @@ def _reassembled(obj: Json, api_version: str, annotations: Json, spec: Json, sta
 
 
 def _pop_annotation(annotations: Json, key: str) -> Any:
-    """Pop an annotation and parse it as JSON; a malformed one is left in place."""
+    """Pop an annotation and parse it as JSON; None if it is malformed."""
     try:
-        decoded = json.loads(annotations.get(key) or "null")
-    except ValueError:
+        return json.loads(annotations.pop(key, "null"))
+    except (ValueError, RecursionError):
         return None
-    annotations.pop(key, None)
-    return decoded
 
 
 def _cpu_metric(member: str, utilization: int) -> Json:

@@ -13,6 +13,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
+from ..custom.definition import DEFINITIONS
 from ..resource import Strategy
 from ..rules import checks
 from ..watching.unreadable import OPTION
@@ -85,6 +86,10 @@ def decide(
     left_s = metadata.get("deletionGracePeriodSeconds", 0) if is_terminating else None
     if left_s and min(options.get("gracePeriodSeconds", left_s), left_s) == left_s:
         return Keep()
+    if resource == DEFINITIONS and not is_terminating:  # only marked, whatever the options say
+        metadata["deletionTimestamp"] = timestamps.format(now)
+        strategy.mark_deleted(marked)
+        return Mark(marked)
     finalizers = _finalizers(metadata.get("finalizers") or [], options, resource)
     if finalizers:
         metadata["finalizers"] = finalizers
@@ -104,7 +109,8 @@ def decide(
 
 
 def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> None:
-    if (resource.group, resource.plural) != _NAMESPACES:  # Kubernetes names the internal kind
+    if resource != DEFINITIONS and (resource.group, resource.plural) != _NAMESPACES:
+        # Kubernetes names the internal kind.
         group = "" if resource.group == "events.k8s.io" else resource.group
         resource = replace(resource, group=group, plural=resource.kind)
     for key, (name, event) in _PRECONDITIONS.items():

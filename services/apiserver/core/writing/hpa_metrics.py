@@ -10,7 +10,6 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 
-_NAMED: Final = {"metricName": "metric.name", "selector": "metric.selector"}
 _AVERAGES: Final = {
     "{}AverageUtilization": "{}.averageUtilization",
     "{}AverageValue": "{}.averageValue",
@@ -18,13 +17,18 @@ _AVERAGES: Final = {
 _PATHS: Final = {
     "object": {
         "target": "describedObject",
-        **_NAMED,
+        "metricName": "metric.name",
         "{}Value": "{}.value",
+        "selector": "metric.selector",
         "averageValue": "{}.averageValue",
     },
-    "pods": {**_NAMED, "{}AverageValue": "{}.averageValue"},
+    "pods": {
+        "metricName": "metric.name",
+        "{}AverageValue": "{}.averageValue",
+        "selector": "metric.selector",
+    },
     "resource": {"name": "name", **_AVERAGES},
-    "containerResource": {"name": "name", "container": "container", **_AVERAGES},
+    "containerResource": {"name": "name", **_AVERAGES, "container": "container"},
     "external": {
         "metricName": "metric.name",
         "metricSelector": "metric.selector",
@@ -33,6 +37,12 @@ _PATHS: Final = {
     },
 }
 """For each kind of source, v1's fields and their paths in v2; `{}` stands for the member."""
+_REQUIRED: Final = {
+    "target": {"object": "targetValue", "pods": "targetAverageValue"},
+    "current": dict.fromkeys(("pods", "resource", "containerResource"), "currentAverageValue")
+    | dict.fromkeys(("object", "external"), "currentValue"),
+}
+"""The quantity that v1 always has; it is 0 if v2 lacks it."""
 _TARGET_TYPES: Final = {
     "averageUtilization": "Utilization",
     "averageValue": "AverageValue",
@@ -53,7 +63,7 @@ def to_v2(metrics: Any, member: str) -> list[Json]:
 def to_v1(metrics: list[Json], member: str) -> list[Json]:
     """Convert v2 metrics to the form of v1's annotations."""
     return [
-        {key: _source_to_v1(key, part, member) for key, part in metric.items()}
+        {key: _source_to_v1(key, metric[key], member) for key in ("type", *_PATHS) if key in metric}
         for metric in metrics
     ]
 
@@ -71,7 +81,7 @@ def _source_to_v2(kind: str, source: Any, member: str) -> Any:
             parent, _, key = path.format(member).rpartition(".")
             (trees.ensure(result, parent) if parent else result)[key] = value
     amounts = result[member]
-    if "averageValue" in amounts and amounts.get("value") == "0":
+    if member == "target" and "averageValue" in amounts and amounts.get("value") == "0":
         del amounts["value"]
     if member == "target":
         types = (name for key, name in _TARGET_TYPES.items() if key in amounts)
@@ -82,11 +92,11 @@ def _source_to_v2(kind: str, source: Any, member: str) -> Any:
 def _source_to_v1(kind: str, source: Any, member: str) -> Any:
     if kind not in _PATHS or not isinstance(source, dict) or not _is_v2(kind, source, member):
         return source  # earlier releases stored v1's form unconverted
-    result = {
-        field.format(member): value
-        for field, path in _PATHS[kind].items()
-        if (value := trees.at(source, path.format(member))) is not None
-    }
-    if kind == "object":
-        result.setdefault(f"{member}Value", "0")  # the value is required in v1
+    result: Json = {}
+    for template, path in _PATHS[kind].items():
+        field, value = template.format(member), trees.at(source, path.format(member))
+        if field == "target" and isinstance(value, dict):
+            value = {key: value[key] for key in ("kind", "name", "apiVersion") if key in value}
+        if value is not None or field == _REQUIRED[member].get(kind):
+            result[field] = "0" if value is None else value
     return result

@@ -104,7 +104,6 @@ def test_hpa_round_trips_through_autoscaling_v1() -> None:
                 {"type": "Resource", "resource": memory},
                 {"type": "Resource", "resource": cpu},
             ],
-            "behavior": {"scaleDown": {"selectPolicy": "Max"}},
         },
         "status": {"currentReplicas": 2, "desiredReplicas": 2},
     }

@@ -147,11 +147,13 @@ SERVICE = {"kind": "Service", "name": "s"}
 )
 def test_hpa_metrics_annotation_uses_the_v1_format(kind: str, v1: Json, v2: Json) -> None:
     for metric in (v1, v2):  # earlier releases served v2's form
-        hpa = {"metadata": {"annotations": {METRICS: json.dumps([{kind: metric}])}}}
+        hpa = {"metadata": {"annotations": {METRICS: json.dumps([{"type": "T", kind: metric}])}}}
         stored = convert.to_storage(hpa, convert.OLD_AUTOSCALERS)
-        assert stored["spec"]["metrics"] == [{kind: v2}]
+        assert stored["spec"]["metrics"] == [{"type": "T", kind: v2}]
         converted = convert.from_storage(stored, convert.OLD_AUTOSCALERS)
-        assert json.loads(converted["metadata"]["annotations"][METRICS]) == [{kind: v1}]
+        assert json.loads(converted["metadata"]["annotations"][METRICS]) == [
+            {"type": "T", kind: v1}
+        ]
 
 
 def test_new_job_without_labels_inherits_its_template_labels() -> None:

@@ -109,7 +109,9 @@ def test_hpa_metric_sources_are_validated(metric: Json, messages: list[str]) -> 
 def test_hpa_replica_bounds_and_behavior_are_validated() -> None:
     assert hpa_errors(minReplicas=0, maxReplicas=0) == [
         "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1",
-        "spec.maxReplicas: Invalid value: 0: must be greater than 0",
+        "spec.maxReplicas: Required value: must be set and greater than 0",
+        "spec.metrics: Forbidden: must specify at least one Object or External metric to support "
+        "scaling to zero replicas",
     ]
     policy = {"type": "Some", "value": 0, "periodSeconds": 1801}
     up = {"stabilizationWindowSeconds": 3601, "policies": [policy]}

@@ -1,0 +1,70 @@
+"""The known differences of CRDs, custom resources, HPAs, ServiceAccounts and atomic lists."""
+
+from typing import Any
+
+from .histories import Step
+from .kinds import Json, Kind
+
+
+def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
+    if kind.name == "Widget" and step.verb == "merge" and ours["code"] == 422:
+        # Rows "Status 500" and "Custom resource status"
+        is_mistyped = any(edit.path in (("kind",), ("apiVersion",)) for edit in step.edits)
+        if is_mistyped and (step.subresource == "status" or real["code"] == 500):
+            return True
+    if real["code"] != 200:
+        return False
+    if kind.name == "CustomResourceDefinition" and step.subresource and _is_stuck(real["body"]):
+        return True
+    if kind.name == "HorizontalPodAutoscaler" and step.subresource and ours["code"] == 200:
+        # Row "HPA v1": Kubernetes stores the zero of this annotation only with the next write.
+        version = {"resourceVersion": real["body"]["metadata"]["resourceVersion"]}
+        bumped = {**ours["body"], "metadata": ours["body"]["metadata"] | version}
+        has_zero = '"currentAverageValue":"0"' in str(bumped["metadata"].get("annotations"))
+        if has_zero and ours["body"] != bumped == real["body"]:
+            return True
+    return ours["code"] == 200 and _has_taken_a_list(step, ours["body"], real["body"])
+
+
+def _is_stuck(crd: Json) -> bool:
+    """Row "CRD status": Kubernetes never restores conditions that a client has removed."""
+    true = {it["type"] for it in crd["status"]["conditions"] or () if it["status"] == "True"}
+    is_accepted = crd["status"]["acceptedNames"] == crd["spec"]["names"]
+    return is_accepted and not true & {"NamesAccepted", "Established"}
+
+
+def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
+    """Row "Empty maps": an empty value in an item counts as a change of its atomic list."""
+    if step.verb in ("apply", "delete") or {**ours, "metadata": 0} != {**real, "metadata": 0}:
+        return False
+    if step.verb == "json":
+        is_sent = any("/0/" in it["path"] and it["value"] in ([], {}) for it in step.body)
+    else:
+        is_sent = _has_empty_in_item(step.edited({} if step.verb == "update" else step.body))
+    manager = step.query.get("fieldManager")
+    our_size, real_size = (
+        len(
+            str([it for it in obj["metadata"].get("managedFields", ()) if it["manager"] == manager])
+        )
+        for obj in (ours, real)
+    )
+    return is_sent and our_size < real_size
+
+
+def _has_empty_in_item(tree: Any, is_in_item: bool = False) -> bool:
+    if not isinstance(tree, list | dict):
+        return False
+    children = tree.values() if isinstance(tree, dict) else tree
+    below = is_in_item or isinstance(tree, list)
+    return any(_has_empty_in_item(it, below) for it in children) if tree else is_in_item
+
+
+def comparable(kind: Kind, body: Json) -> Json:
+    for row in body.get("rows") or () if kind.name == "HorizontalPodAutoscaler" else ():
+        annotations = row["object"]["metadata"].setdefault("annotations", {})  # row "HPA v1"
+        annotations.pop("autoscaling.alpha.kubernetes.io/current-metrics", None)
+    names = [column["name"] for column in body.get("columnDefinitions", ())]
+    if kind.name == "ServiceAccount" and "Secrets" in names:  # removed after 1.34
+        for cells in (body["columnDefinitions"], *(row["cells"] for row in body["rows"])):
+            del cells[names.index("Secrets")]
+    return body
