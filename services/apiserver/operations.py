@@ -437,6 +437,8 @@ class Operations:
             if target.name not in ("", name):
                 raise BadRequest("name in URL does not match name in Binding object")
             pods.check_binding(decoded.tree)
+            if not name:
+                raise BadRequest("Name parameter required.")
             await self._registry.modify(
                 self.resources.find("", "v1", "pods"),
                 target.namespace,

@@ -59,3 +59,12 @@ def test_a_bad_apply_to_the_status_of_a_missing_object_is_not_found(api, pods):
 def test_a_dry_run_returns_the_resource_version_that_it_was_sent(api, pods):
     pod = {"metadata": {"name": "new", "resourceVersion": "7"}, "spec": SPEC}
     assert api.post(f"{pods}?dryRun=All", pod)["metadata"]["resourceVersion"] == "7"
+
+
+def test_a_scale_patch_with_another_uid_is_a_conflict(api, namespace):
+    path = f"/api/v1/namespaces/{namespace}/replicationcontrollers"
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": SPEC}
+    api.post(path, {**WEB, "spec": {"template": template}})
+    patch = {"metadata": {"uid": "other"}}
+    status = api.expect_error(409, "PATCH", f"{path}/web/scale", patch, content_type=MERGE)
+    assert status["details"]["kind"] == "replicationcontrollers/scale"

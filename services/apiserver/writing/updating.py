@@ -116,9 +116,11 @@ class Update:
             metadata = trees.ensure(new, "metadata")
             meta.match_request_namespace(metadata, attrs.resource, attrs.namespace)
             meta.match_request_name(metadata, attrs.name)
+            if self._change.is_patch:
+                scale.check_patched_uid(metadata, old, self._served)
             new = scale.apply(old, new, self._served)
             entries = scale.parent_managers(old, entries, self._served)
-        if self._is_scale or not self._change.is_patch:  # a patched UID is invalid instead
+        if not self._change.is_patch:  # a patched UID is invalid instead
             current = old or {"metadata": {"name": attrs.name}}
             meta.check_preconditions(
                 {"uid": trees.at(new, "metadata.uid")}, current, attrs.resource

@@ -44,6 +44,24 @@ _SERVICE_EDITS = (
     ),
 )
 """Changes that mostly leave a Service valid, and make the server allocate or release."""
+_SIZED = {"requests": {"cpu": "500m"}, "limits": {"cpu": "2", "memory": "1Gi"}}
+_CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "500m"}}}
+_VARIANTS = {
+    "Pod": (
+        *[Edit(("spec", "containers", 0, "resources"), _SIZED)] * 2,
+        Edit(("spec", "nodeName"), "a"),
+        Edit(("spec", "schedulingGates"), [{"name": "a"}]),
+        Edit(("spec", "initContainers"), [{"name": "b", "image": "a", "restartPolicy": "Always"}]),
+    ),
+    "Job": (
+        Edit(("spec", "completionMode"), "Indexed"),
+        Edit(("spec", "template", "metadata", "labels"), {"app": "a"}),
+    ),
+    "StatefulSet": (
+        Edit(("spec", "volumeClaimTemplates"), [{"metadata": {"name": "a"}, "spec": _CLAIM}]),
+    ),
+}
+"""Valid objects to which other rules apply than to the kind's sample."""
 _BACKDATE = [
     {"op": "add", "path": "/metadata/managedFields/0/time", "value": OLD_TIME},
     {"op": "add", "path": "/metadata/annotations", "value": {"a": "a"}},
@@ -77,6 +95,8 @@ class Step:
 def generate(seed: int) -> tuple[Kind, list[Step]]:
     random, kind = Random(seed), ROTATION[seed % len(ROTATION)]
     manifest = kind.manifest()
+    if kind.name in _VARIANTS and random.random() < 0.4:
+        manifest = random.choice(_VARIANTS[kind.name]).applied(manifest)
     if not kind.is_stored:
         return kind, [_created(kind, manifest, random) for _ in range(STEPS)]
     first = _created(kind, manifest, random)

@@ -7,6 +7,7 @@ from .histories import Step
 from .kinds import Json, Kind
 
 _RESIZED = "only cpu and memory resources"
+_FRACTION = re.compile(r'emplate.*(Timestamp|Time)(=|":|","value":) ?"[^"]*\.5')
 _TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 
 
@@ -14,6 +15,10 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     """Whether a known difference leaves the servers with different objects."""
     if "Pod Overhead set without" in real["body"].get("message", ""):
         return '"overhead":{}' in str(step)  # row "Empty maps"
+    if step.subresource == "resize" and ours["code"] != real["code"] and "claims" in str(step):
+        return _RESIZED in str((ours, real))  # row "Resize"
+    if _FRACTION.search(str(step)) and _sees_change(ours["body"], real["body"]):
+        return True  # row "Metadata"
     if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:
         return False
     # Row "Metadata": Kubernetes stores default labels late, with a write that changes nothing else.
@@ -25,6 +30,15 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return False
     metadata = {**ours["body"]["metadata"], "resourceVersion": f"<version {real_version}>"}
     return {**ours["body"], "metadata": metadata} == real["body"]
+
+
+def _sees_change(ours: Json, real: Json) -> bool:
+    """Whether only Kubernetes takes a template for changed, by a fraction of a second."""
+    if real.get("reason") == "Invalid":
+        immutable = r"spec\.template: Invalid|spec: Forbidden"
+        return bool(re.search(immutable, str(real))) and not re.search(immutable, str(ours))
+    generations = [it.get("metadata", {}).get("generation", 0) for it in (ours, real)]
+    return generations[1] == generations[0] + 1
 
 
 def _version(obj: Json) -> int:
@@ -39,6 +53,10 @@ def _causes(kind: Kind, found: list[Json]) -> list[Json]:
         forbidden = {"field": "spec", "reason": "FieldValueForbidden"}
         has_other = any(it["field"] != "metadata.uid" for it in others)
         return others if has_other else [*others, forbidden]
+    for cause in found if kind.name == "Pod" else ():  # this one was reported for `name`
+        cause["field"] = re.sub(
+            r"(Statuses\[\d+\])\.resourceClaimName", r"\1.name", cause.get("field", "")
+        )
     changed = {"reason": "FieldValueInvalid"}  # a Job's changed startTime was Required
     return [it | changed if "for unsuspended job" in it.get("message", "") else it for it in found]
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from pybernetes.machinery import names
+from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -239,5 +240,8 @@ def _address_faults(status: Json, key: str) -> Causes:
     for index, each in enumerate(addresses):
         yield from ips.address(f"status.{key}[{index}]", each.get("ip") or "")
     if len(addresses) > 1 and not ips.are_dual(each.get("ip") or "" for each in addresses):
+        if not all(ips.family(each.get("ip") or "") for each in addresses):
+            text = "Internal error: failed to check for dual stack with error:invalid IP address"
+            yield Cause(f"status.{key}", "InternalError", text)
         text = "may specify no more than one IP for each IP family"
         yield checks.invalid(f"status.{key}", addresses, text)

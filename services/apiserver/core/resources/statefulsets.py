@@ -193,9 +193,9 @@ class DaemonSets(Workloads):
         annotations.setdefault(_TEMPLATE_GENERATION, "0")
         strategy = trees.ensure(trees.ensure(obj, "spec"), "updateStrategy")
         if strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
-            rolling = trees.ensure(strategy, "rollingUpdate")
-            rolling.setdefault("maxUnavailable", 1)
-            rolling.setdefault("maxSurge", 0)
+            trees.ensure(strategy, "rollingUpdate").setdefault("maxUnavailable", 1)
+        for key in ("maxUnavailable", "maxSurge") if "rollingUpdate" in strategy else ():
+            strategy["rollingUpdate"].setdefault(key, 0)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Initialize the server-owned template generation annotation."""

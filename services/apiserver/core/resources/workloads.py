@@ -80,9 +80,13 @@ def template_labels(obj: Json) -> dict[str, str]:
 
 
 def default_labels(obj: Json) -> None:
-    """Give an object without labels those of its pod template; the two share them."""
-    if (pod_labels := template_labels(obj)) and not trees.labels_of(obj):
-        trees.ensure(obj, "metadata")["labels"] = pod_labels
+    """Give an object without labels those of its pod template.
+
+    As in Kubernetes, the two share them unless the name is generated, so that a Job also gets the
+    labels that are generated for its pods.
+    """
+    if (given := template_labels(obj)) and not trees.labels_of(obj):
+        trees.ensure(obj, "metadata")["labels"] = given if trees.name_of(obj) else dict(given)
 
 
 def validate_counts(obj: Json, *names: str) -> Causes:

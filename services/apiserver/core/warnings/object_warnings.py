@@ -74,7 +74,10 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     if rule is _csi_driver and new["spec"].get("tokenRequests") == old["spec"].get("tokenRequests"):
         return []
     generation = trees.at(new, "metadata.generation")
-    if key in _GENERATIONS and generation == trees.at(old, "metadata.generation"):
+    is_same = generation == trees.at(old, "metadata.generation")
+    if key == ("apps", "statefulsets"):
+        return [*(() if is_same else _workload(new)), *_stateful_spec(new, ".Spec")]
+    if key in _GENERATIONS and is_same:
         return []
     # As in Kubernetes, those of a ReplicationController are about the template that it had.
     return list(rule(old if resource.plural == "replicationcontrollers" else new))
@@ -136,8 +139,12 @@ def _workload(obj: Json) -> Warnings:
 
 def _stateful_set(obj: Json) -> Warnings:
     yield from _workload(obj)
+    yield from _stateful_spec(obj, "")
+
+
+def _stateful_spec(obj: Json, suffix: str) -> Warnings:
     for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
-        yield from pod_warnings.of_claim(trees.members(pvc_template, "spec"), path)
+        yield from pod_warnings.of_claim(trees.members(pvc_template, "spec"), path + suffix)
     if trees.count(obj, "spec.revisionHistoryLimit") < 0:
         yield (
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; "

@@ -11,7 +11,7 @@ from pybernetes.schema.entries import APPLY, Managers, Owned
 from pybernetes.schema.fieldsets import LEAF, Fields
 from pybernetes.schema.scheme import ResourceType
 
-from .. import columns, trees
+from .. import columns, meta, trees
 from ..custom.kind import CustomResource
 from ..custom.scaling import Paths
 from ..resource import Strategy
@@ -114,9 +114,8 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
     """
     replicas, version = _replicas_of(served), served.resource.api_version
     scalers = {
-        replace(key, api_version=version)
+        replace(key, api_version=version): fieldsets.intersection(owned.fields, _REPLICAS)
         for key, owned in entries.read(of_scale, is_stored=True).items()
-        if fieldsets.intersection(owned.fields, _REPLICAS)
     }
     managers = _managers(obj)
     for key, owned in managers.items():
@@ -124,8 +123,9 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
         if (scaler := replace(key, api_version=version)) not in scalers:
             managers[key] = Owned(rest, owned.time)
         elif rest != owned.fields and (rest or key.operation == APPLY):
-            scalers.remove(scaler)
-    return entries.write(managers | dict.fromkeys(scalers, Owned(replicas, "")))
+            del scalers[scaler]
+    added = {key: Owned(replicas, "") for key, fields in scalers.items() if fields}
+    return entries.write(managers | added)
 
 
 def _managers(obj: Json) -> Managers:
@@ -137,6 +137,14 @@ def _replicas_of(served: ResourceType) -> Fields:
     for name in reversed((paths.replicas if paths else ".spec.replicas").split(".")[1:]):
         fields = {fieldsets.member_step(name): fields}
     return fields
+
+
+def check_patched_uid(metadata: Json, obj: Json, served: ResourceType) -> None:
+    """Take the UID out of a patched Scale. Raises Conflict if it is not the workload's."""
+    uid, resource = metadata.pop("uid", None), served.resource
+    if _paths(served) is None:
+        endpoint = replace(resource, plural=f"{resource.plural}/scale")
+        meta.check_preconditions({"uid": uid}, obj, endpoint)
 
 
 def apply(obj: Json, scale: Json, served: ResourceType) -> Json:

@@ -59,6 +59,7 @@ def job(**spec):
 def test_a_job_gets_the_generated_labels_only_if_it_has_no_labels():
     jobs = Writes("Job")
     assert jobs.create(job(), labels=LABELS)["metadata"]["labels"] == LABELS
+    assert jobs.create(job(), name="", generateName="web-")["metadata"]["labels"] == LABELS
     stored = jobs.create(job())
     labels = stored["spec"]["template"]["metadata"]["labels"]
     assert (stored["metadata"]["labels"], len(labels)) == (labels, 5)
@@ -90,6 +91,13 @@ def test_the_creator_of_a_daemon_set_manages_its_template_generation():
     assert "f:deprecated.daemonset.template.generation" in fields
 
 
+def test_an_unused_rolling_update_of_a_daemon_set_defaults_to_zeros():
+    strategy = {"type": "OnDelete", "rollingUpdate": {}}
+    spec = {"selector": SELECTOR, "template": pod_template(), "updateStrategy": strategy}
+    stored = Writes("DaemonSet").create(spec)["spec"]["updateStrategy"]
+    assert stored["rollingUpdate"] == {"maxUnavailable": 0, "maxSurge": 0}
+
+
 def test_scaling_repeats_the_warnings_of_the_template():
     writes = Writes("ReplicaSet")
     old = writes.create({"selector": SELECTOR, "template": pod_template(**NAMELESS_SECRET)})
@@ -108,6 +116,19 @@ def test_which_updates_warn_about_the_template(kind, selector, count):
     change = {"template": pod_template()} if count else {"minReadySeconds": 3}
     new = writes.update(old, spec=old["spec"] | change)
     assert len(writes.preparer.warnings(writes.served, new, old)) == count
+
+
+def test_each_update_of_a_stateful_set_warns_about_its_history_limit():
+    writes, spec = Writes("StatefulSet"), {"selector": SELECTOR, "template": pod_template()}
+    old = writes.create(spec | {"revisionHistoryLimit": -1})
+    (warning,) = writes.preparer.warnings(writes.served, writes.update(old), old)
+    assert warning.startswith("spec.revisionHistoryLimit: ")
+
+
+def test_two_pod_ips_of_which_one_is_invalid_have_three_errors():
+    writes, status = Writes("Pod"), {"podIPs": [{"ip": "192.0.2.1"}, {"ip": "none"}]}
+    fields = writes.refusal(writes.create({"containers": [CONTAINER]}), "status", status=status)
+    assert fields == ["status.podIPs[1]", "status.podIPs", "status.podIPs"]
 
 
 def test_duplicate_list_items_are_managed_as_one_field():
