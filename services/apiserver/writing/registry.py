@@ -379,6 +379,8 @@ class Registry:
         finally:
             attrs.charge.end()
         raw = update.last or await _served_json(outcome, served)
+        if options.dry_run and outcome.is_new and update.version.isdecimal():
+            raw = with_version(raw, int(update.version))
         if subresource == "scale":
             raw = orjson.dumps(scale.view(orjson.loads(raw), served))
         return Written(raw, outcome.is_new, [*update.warnings, *update.advice])

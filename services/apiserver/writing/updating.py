@@ -61,6 +61,8 @@ class Update:
         """The warnings about the request's body."""
         self.advice: list[str] = []
         """The warnings about the resulting object."""
+        self.version = ""
+        """The resourceVersion that the client sent."""
         self.last = b""
         """The object, if the update removed its last finalizer and so was never stored."""
 
@@ -74,6 +76,7 @@ class Update:
             old = scale.with_managers(old, served)
         decoded = change.of(old or {})
         new = decoded.tree
+        self.version = trees.text(new, "metadata.resourceVersion")
         self.warnings[:] = [*decoded.warnings, *meta.drop_duplicate_owners(new)]
         if old is not None and change.is_patch:
             meta.check_has_name(new, attrs.name)
@@ -102,7 +105,7 @@ class Update:
         allocated = self._transactor.allocated(served.resource, current, new, self._options.dry_run)
         self._review.record(self._viewed(current), self._viewed(allocated))
         self.advice[:] = self._preparer.warnings(served, new, current, self._attrs.subresource)
-        self.last = orjson.dumps(new) if is_removed else b""
+        self.last = orjson.dumps(allocated) if is_removed else b""
         if not isinstance(decision, Store):
             return decision
         self._pending[version] = new

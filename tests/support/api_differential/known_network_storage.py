@@ -21,7 +21,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     our_meta, real_meta = (it["body"].get("metadata", {}) for it in (ours, real))
     message, spec = real["body"].get("message", ""), real["body"].get("spec", {})
     match kind.name:
-        case "ConfigMap" | "Secret":  # row "Empty values"
+        case "ConfigMap" | "Secret":  # row "Empty maps"
             refused = re.findall(r"(\w+): Forbidden: field is immutable when", message)
             return any(re.search(rf'{key}(=|":|","value":){{}}', str(step)) for key in refused)
         case "NetworkPolicy" if _EMPTY.search(str(step)):  # the same row
