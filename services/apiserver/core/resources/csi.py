@@ -169,7 +169,9 @@ class CsiDrivers(Strategy):
 
 def _audiences(driver: Json) -> str:
     requests = trees.items(driver, "spec.tokenRequests")
-    return ",".join(request.get("audience") or "" for request in requests) or cols.UNSET
+    return (
+        ",".join(request.get("audience") or "" for request in requests) if requests else cols.UNSET
+    )
 
 
 def _tokens(requests: list[Any]) -> Causes:

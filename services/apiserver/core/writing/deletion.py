@@ -90,6 +90,9 @@ def decide(
         metadata["deletionTimestamp"] = timestamps.format(now)
         strategy.mark_deleted(marked)
         return Mark(marked)
+    is_first_of_namespace = (resource.group, resource.plural) == _NAMESPACES and not is_terminating
+    if is_first_of_namespace and options.get("orphanDependents") is False:
+        options = {"propagationPolicy": "Foreground"}
     finalizers = _finalizers(metadata.get("finalizers") or [], options, resource)
     if finalizers:
         metadata["finalizers"] = finalizers
@@ -100,7 +103,7 @@ def decide(
     _mark(metadata, grace_s, now)
     if not is_terminating:
         strategy.mark_deleted(marked)
-    if (resource.group, resource.plural) == _NAMESPACES and not is_terminating:
+    if is_first_of_namespace:
         del metadata["deletionGracePeriodSeconds"]  # it waits for its controller, not for a period
         return Mark(marked)
     if is_removable(marked, strategy) and not (strategy.has_grace_period and left_s != 0):

@@ -154,3 +154,10 @@ def test_unsafe_deletion_excludes_other_options() -> None:
         deletion.is_unsafe(unsafe, dry_run=True)
     with pytest.raises(Invalid, match="is not allowed with DELETECOLLECTION"):
         deletion.is_unsafe(unsafe, dry_run=False, is_collection=True)
+
+
+def test_the_first_deletion_of_a_namespace_only_marks_it() -> None:
+    rules, bare = strategies.for_resource("", "namespaces"), {"metadata": {"name": "a"}}
+    assert isinstance(deletion.decide(bare, {}, rules, NAMESPACES, NOW), Mark)
+    outcome = deletion.decide(bare, {"orphanDependents": False}, rules, NAMESPACES, NOW)
+    assert outcome.obj["metadata"]["finalizers"] == ["foregroundDeletion"]
