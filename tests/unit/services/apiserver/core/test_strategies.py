@@ -383,7 +383,7 @@ def test_namespace_gets_its_name_label_and_finalizer() -> None:
     updated = update(obj, lambda new: new["spec"].update(finalizers=[]))
     assert updated["spec"]["finalizers"] == ["kubernetes"]
     done = update(obj, lambda new: new["spec"].update(finalizers=[]), subresource="finalize")
-    assert done["spec"]["finalizers"] == []
+    assert done["spec"] == {}
 
 
 def test_a_node_registers_with_its_status() -> None:
