@@ -61,10 +61,23 @@ def test_a_dry_run_returns_the_resource_version_that_it_was_sent(api, pods):
     assert api.post(f"{pods}?dryRun=All", pod)["metadata"]["resourceVersion"] == "7"
 
 
-def test_a_scale_patch_with_another_uid_is_a_conflict(api, namespace):
+def test_the_metadata_of_a_patched_scale_is_checked(api, namespace):
     path = f"/api/v1/namespaces/{namespace}/replicationcontrollers"
     template = {"metadata": {"labels": {"app": "web"}}, "spec": SPEC}
     api.post(path, {**WEB, "spec": {"template": template}})
     patch = {"metadata": {"uid": "other"}}
     status = api.expect_error(409, "PATCH", f"{path}/web/scale", patch, content_type=MERGE)
     assert status["details"]["kind"] == "replicationcontrollers/scale"
+    patch = {"metadata": {"finalizers": ["plain"]}}
+    status = api.expect_error(422, "PATCH", f"{path}/web/scale", patch, content_type=MERGE)
+    assert fields(status) == ["metadata.finalizers[0]"]
+
+
+def test_who_scales_to_zero_does_not_manage_the_replicas(api, namespace):
+    path = f"/api/v1/namespaces/{namespace}/replicationcontrollers"
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": SPEC}
+    api.post(path, {**WEB, "spec": {"template": template}})
+    for replicas in (3, 0):
+        api.put(f"{path}/web/scale?fieldManager=scaler", {**WEB, "spec": {"replicas": replicas}})
+        entries = api.get(f"{path}/web")["metadata"]["managedFields"]
+        assert ("scaler" in [each["manager"] for each in entries]) is bool(replicas)

@@ -17,6 +17,10 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return '"overhead":{}' in str(step)  # row "Empty maps"
     if step.subresource == "resize" and ours["code"] != real["code"] and "claims" in str(step):
         return _RESIZED in str((ours, real))  # row "Resize"
+    if step.verb == "apply" and re.search(
+        r"'f:volumes': {'k:[^']*': {'f:image': {'f:pull", str(ours)
+    ):
+        return True  # all that is left of a default pullPolicy; see `_without_image_defaults`
     if _FRACTION.search(str(step)) and _sees_change(ours["body"], real["body"]):
         return True  # row "Metadata"
     if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:

@@ -162,10 +162,10 @@ def _selection_faults(after: Json, before: Json) -> Causes:
     new_node_affinity, old_node_affinity = (
         affinity.pop("nodeAffinity", None) for affinity in (new_affinity, old_affinity)
     )
-    for spec, rest in ((after, new_affinity), (before, old_affinity)):
-        spec["affinity"] = rest
     if new_node_affinity == old_node_affinity:
         return
+    for spec, rest in ((after, new_affinity), (before, old_affinity)):
+        spec["affinity"] = rest
     field = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
     new_terms, terms = (
         trees.items(affinity, f"{REQUIRED}.nodeSelectorTerms")

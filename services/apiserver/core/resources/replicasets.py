@@ -77,7 +77,7 @@ class ReplicationControllers(Strategy):
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
-        workloads.default_labels(new)  # a status update may have had no template
+        workloads.restore_labels(new)
 
     def validate(self, obj: Json) -> Causes:
         yield from workloads.validate_counts(obj, "minReadySeconds")

@@ -89,6 +89,15 @@ def default_labels(obj: Json) -> None:
         trees.ensure(obj, "metadata")["labels"] = given if trees.name_of(obj) else dict(given)
 
 
+def restore_labels(obj: Json) -> None:
+    """Default the labels after a status update, which may have had no template.
+
+    Kubernetes does so when it reads the object, so not for one that the update deletes.
+    """
+    if trees.items(obj, "metadata.finalizers") or not trees.at(obj, "metadata.deletionTimestamp"):
+        default_labels(obj)
+
+
 def validate_counts(obj: Json, *names: str) -> Causes:
     """Require the named spec fields to be non-negative."""
     for name in names:

@@ -120,7 +120,8 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
     managers = _managers(obj)
     for key, owned in managers.items():
         rest = fieldsets.difference(owned.fields, replicas)
-        if (scaler := replace(key, api_version=version)) not in scalers:
+        scaler = replace(key, api_version=version)
+        if scaler not in scalers or not (scalers[scaler] or key.operation == APPLY):
             managers[key] = Owned(rest, owned.time)
         elif rest != owned.fields and (rest or key.operation == APPLY):
             del scalers[scaler]
@@ -151,7 +152,7 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
     """Return the object with the replicas of a Scale, to be written as an update.
 
     The Scale's uid and resourceVersion, if set, become the update's preconditions. Raises
-    BadRequest if its replicas are unset, and Invalid if they are negative.
+    BadRequest if its replicas are unset, and Invalid for negative ones or bad metadata.
     """
     scale_metadata = trees.members(scale, "metadata")
     metadata = dict(trees.members(obj, "metadata"))
@@ -161,7 +162,8 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
     replicas = trees.count(scale, "spec.replicas")
     if replicas == UNSET_REPLICAS and (paths := _paths(served)) is not None:
         raise paths.empty_replicas_error()
-    if causes := list(checks.at_least("spec.replicas", replicas, 0)):
+    causes = [] if _paths(served) else [*meta.validate_metadata(scale, SCALE, Scales())]
+    if causes := [*causes, *checks.at_least("spec.replicas", replicas, 0)]:
         raise errors.invalid(SCALE, trees.name_of(obj), causes)
     return {**_with_replicas(obj, replicas, served), "metadata": metadata}
 

@@ -131,6 +131,12 @@ def test_two_pod_ips_of_which_one_is_invalid_have_three_errors():
     assert fields == ["status.podIPs[1]", "status.podIPs", "status.podIPs"]
 
 
+def test_a_gated_pod_may_not_gain_an_empty_affinity():
+    writes = Writes("Pod")
+    pod = writes.create({"containers": [CONTAINER], "schedulingGates": [{"name": "wait"}]})
+    assert writes.refusal(pod, spec=pod["spec"] | {"affinity": {}}) == ["spec"]
+
+
 def test_duplicate_list_items_are_managed_as_one_field():
     variables = [{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]
     pod = Writes("Pod").create({"containers": [{**CONTAINER, "env": variables}]})
