@@ -16,6 +16,8 @@ from pybernetes.machinery.resource import Json
 from .types import Field, Type
 
 _NULL_WHEN_ZERO: Final = ("time", "microtime", "raw")
+_AS_JSON: Final = "apiextensions.k8s.io"
+"""The group that Kubernetes stores as JSON, which keeps empty lists."""
 _ENCODER: Final = msgspec.json.Encoder()
 
 
@@ -65,7 +67,7 @@ def _filled(type_: Type, tree: Any, is_stored: bool) -> Any:
     nullable, inner = _paths(type_)
     result: Json = tree.copy()
     for name in nullable:
-        if name not in tree or (is_stored and tree[name] == []):
+        if name not in tree or (is_stored and tree[name] == [] and type_.group != _AS_JSON):
             result[name] = None
     for field, below in inner:
         if (value := result.get(field.json)) is None:

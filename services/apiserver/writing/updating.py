@@ -80,6 +80,7 @@ class Update:
         self.warnings[:] = [*decoded.warnings, *meta.drop_duplicate_owners(new)]
         if old is not None and change.is_patch:
             meta.check_has_name(new, attrs.name)
+            meta.match_request_name(new["metadata"], attrs.name)
         if change.applied is not None:
             self._entries = list(change.applied)
         else:

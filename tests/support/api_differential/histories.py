@@ -46,12 +46,21 @@ _SERVICE_EDITS = (
 """Changes that mostly leave a Service valid, and make the server allocate or release."""
 _SIZED = {"requests": {"cpu": "500m"}, "limits": {"cpu": "2", "memory": "1Gi"}}
 _CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "500m"}}}
+_PRIORITIES = {"groupPriorityMinimum": 1, "versionPriority": 1}
 _VARIANTS = {
     "Pod": (
         *[Edit(("spec", "containers", 0, "resources"), _SIZED)] * 2,
         Edit(("spec", "nodeName"), "a"),
         Edit(("spec", "schedulingGates"), [{"name": "a"}]),
         Edit(("spec", "initContainers"), [{"name": "b", "image": "a", "restartPolicy": "Always"}]),
+    ),
+    "APIService": (Edit(("spec",), {"group": "example.com", "version": "v1", **_PRIORITIES}),),
+    "CustomResourceDefinition": (Edit(("spec", "versions", 0, "subresources"), {"status": {}}),),
+    "PriorityLevelConfiguration": (
+        Edit(("spec", "limited", "limitResponse"), {"type": "Queue", "queuing": {"queues": 9}}),
+    ),
+    "ValidatingWebhookConfiguration": (
+        Edit(("webhooks", 0, "clientConfig"), {"service": {"name": "a", "namespace": "a"}}),
     ),
     "Job": (
         Edit(("spec", "completionMode"), "Indexed"),

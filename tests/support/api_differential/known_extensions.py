@@ -1,9 +1,13 @@
 """The known differences of CRDs, custom resources, HPAs, ServiceAccounts and atomic lists."""
 
+import re
 from typing import Any
 
 from .histories import Step
 from .kinds import Json, Kind
+
+_EMPTY_BYTES = re.compile(r'(caBundle|certificate)(=|":|","value":)""')
+"""Kubernetes stores these unlike absent ones, so that later writes seem to change them."""
 
 
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
@@ -12,18 +16,25 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         is_mistyped = any(edit.path in (("kind",), ("apiVersion",)) for edit in step.edits)
         if is_mistyped and (step.subresource == "status" or real["code"] == 500):
             return True
+    if kind.name == "ValidatingAdmissionPolicy" and (ours["code"], real["code"]) == (404, 201):
+        return step.subresource == "status"  # row "`services/status`"
+    if ours["code"] == real["code"] < 300 and _EMPTY_BYTES.search(str(step)):
+        return _same_but_version(ours["body"], real["body"])  # row "Empty maps"
     if real["code"] != 200:
         return False
     if kind.name == "CustomResourceDefinition" and step.subresource and _is_stuck(real["body"]):
         return True
     if kind.name == "HorizontalPodAutoscaler" and step.subresource and ours["code"] == 200:
         # Row "HPA v1": Kubernetes stores the zero of this annotation only with the next write.
-        version = {"resourceVersion": real["body"]["metadata"]["resourceVersion"]}
-        bumped = {**ours["body"], "metadata": ours["body"]["metadata"] | version}
-        has_zero = '"currentAverageValue":"0"' in str(bumped["metadata"].get("annotations"))
-        if has_zero and ours["body"] != bumped == real["body"]:
+        has_zero = '"currentAverageValue":"0"' in str(ours["body"]["metadata"].get("annotations"))
+        if has_zero and ours != real and _same_but_version(ours["body"], real["body"]):
             return True
     return ours["code"] == 200 and _has_taken_a_list(step, ours["body"], real["body"])
+
+
+def _same_but_version(ours: Json, real: Json) -> bool:
+    version = {"resourceVersion": real["metadata"].get("resourceVersion")}
+    return {**ours, "metadata": ours["metadata"] | version} == real
 
 
 def _is_stuck(crd: Json) -> bool:

@@ -59,6 +59,8 @@ class HorizontalPodAutoscalers(Strategy):
         """Compare in v2, since v1 has parts of both spec and status in annotations."""
         converted = _as_v2(new)
         super().prepare_for_update(converted, _as_v2(old), ctx)
+        if ctx.subresource and trees.at(converted, "status.currentMetrics") == []:
+            del converted["status"]["currentMetrics"]  # later patches would seem to set it
         _replace_by_v1(new, converted)
 
     def validate(self, obj: Json) -> Causes:

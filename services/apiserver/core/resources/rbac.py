@@ -10,7 +10,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import trees
-from ..resource import Strategy
+from ..resource import Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
 
@@ -26,6 +26,14 @@ class Roles(Strategy):
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
     allows_non_resource_urls = False
+
+    def prepare_for_create(self, obj: Json, ctx: Context) -> None:
+        """Store no empty list, so that later patches do not seem to set it."""
+        if obj.get("rules") == []:
+            del obj["rules"]
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        self.prepare_for_create(new, ctx)
 
     def validate(self, obj: Json) -> Causes:
         """Require verbs, and either resources or non-resource URLs, in each rule."""
