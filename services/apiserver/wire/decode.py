@@ -218,7 +218,7 @@ def normalised(
     the exception that is raised; `unchanged` names the members that are as stored.
     """
     metadata = tree.get("metadata")
-    if isinstance(metadata, dict) and metadata.get("managedFields") == []:
+    if isinstance(metadata, dict) and metadata.get("managedFields") == [] and not type_.handling:
         metadata["managedFields"] = [{}]  # equivalent, but not dropped as empty
     problems = normalise(type_, tree, unchanged)
     if not problems and not repeated:

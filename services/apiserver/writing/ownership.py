@@ -108,9 +108,6 @@ class Ownership:
         key = Manager(manager, APPLY, served.resource.api_version, subresource)
         ignored = self._ignored(served, subresource)
         managers = entries.read(_entries(live), is_stored=True)
-        if not managers and live:
-            before = replace(key, name=managed.BEFORE_APPLY, operation=UPDATE)
-            managers = managed.created(served.type, live, before, self._now(), ignored)
 
         def merged(*, force: bool) -> tuple[Json, entries.Managers]:
             return managed.applied(
@@ -126,6 +123,9 @@ class Ownership:
             )
 
         try:
+            if not managers and live:
+                before = replace(key, name=managed.BEFORE_APPLY, operation=UPDATE)
+                managers = managed.created(served.type, live, before, self._now(), ignored)
             try:
                 tree, after = merged(force=force)
             except Conflicts as conflicts:

@@ -112,7 +112,9 @@ def generate(seed: int) -> tuple[Kind, list[Step]]:
     # If the edited object is refused, the plain one is created.
     history = [first, Step("create", manifest)]
     if random.random() < 0.5:
-        history.append(Step("json", _BACKDATE))
+        # The order of the client's and a controller's entry depends on the clock.
+        second = [{**_BACKDATE[0], "path": "/metadata/managedFields/1/time"}] * kind.has_controller
+        history.append(Step("json", _BACKDATE + second))
     if random.random() < 0.5:
         manifest = replace(first, edits=first.edits[:1]).edited(manifest)
     for _ in range(STEPS):

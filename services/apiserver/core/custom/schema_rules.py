@@ -78,7 +78,14 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
 
     `has_status`: the status subresource is enabled, and its schema is extracted from this one.
     """
-    if has_status and any(tree.get(key) for key in tree if key not in _AT_ROOT):
+    is_named = not tree.keys().isdisjoint(("id", "$schema", "$ref"))  # these are checked first
+    if has_status and tree.get("type", "object") != "object" and not is_named:
+        detail = (
+            'only "object" is allowed as the type at the root of the schema if the status '
+            "subresource is enabled"
+        )
+        yield checks.invalid(f"{field}.type", tree["type"], detail)
+    elif has_status and tree.keys() - _AT_ROOT.keys():
         allowed = " ".join(_AT_ROOT.values())
         detail = (
             f"only [{allowed}] fields are allowed at the root of the schema if the status "
@@ -89,7 +96,9 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
         yield checks.forbidden(f"{field}.nullable", "nullable cannot be true at the root")
     from . import defaults  # lazy: imports object validation, which only CRDs need
 
-    errors = [*(tuple(structure(field, tree)) or defaults.validate(field, tree))]
+    errors = []
+    if not _is_unsupported(tree):
+        errors += tuple(structure(field, tree)) or defaults.validate(field, tree)
     errors += _check_node(field, tree, _SchemaContext(is_root=True))
     yield from errors
     if not errors and has_rules(tree):
@@ -102,6 +111,14 @@ def names_dialect(tree: Json) -> bool:
     """Return whether any part of a schema has `$schema`."""
     children = (child for _, child, _ in _subschemas(tree, _SchemaContext()))
     return bool(tree.get("$schema")) or any(map(names_dialect, children))
+
+
+def _is_unsupported(tree: Json) -> bool:
+    """Return whether a schema has a part that `_check_node` refuses and that has no structure."""
+    if tree.get(_PRESERVE) is False or isinstance(tree.get("items"), list):
+        return True
+    children = (child for _, child, _ in _subschemas(tree, _SchemaContext()))
+    return not tree.keys().isdisjoint(("id", *_UNSUPPORTED)) or any(map(_is_unsupported, children))
 
 
 def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
@@ -139,6 +156,10 @@ def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json
         yield f"properties[{name}]", child, child_context
     for subpath, child in junctors(tree):
         yield subpath, child, inner
+    for key in ("definitions", "dependencies"):
+        for name, child in trees.members(tree, key).items():
+            if isinstance(child, dict):
+                yield f"{key}[{name}]", child, inner
     if isinstance(tree.get("items"), dict):
         yield "items", tree["items"], inner
 
@@ -172,7 +193,9 @@ def _needs_type(field: str, tree: Json, expected: str, key: str) -> Causes:
 def _map(field: str, tree: Json) -> Causes:
     yield from _needs_type(field, tree, "object", _MAP_TYPE)
     if tree.get(_MAP_TYPE) is not None:
-        yield from checks.one_of(f"{field}.{_MAP_TYPE}", tree[_MAP_TYPE], ("atomic", "granular"))
+        yield from checks.unset_or_one_of(
+            f"{field}.{_MAP_TYPE}", tree[_MAP_TYPE], ("atomic", "granular")
+        )
 
 
 def _list(field: str, tree: Json) -> Causes:
@@ -185,7 +208,7 @@ def _list(field: str, tree: Json) -> Causes:
         if items.get("type") == "object" and items.get(_MAP_TYPE) != "atomic":
             yield checks.invalid(f"{field}.items.{_MAP_TYPE}", items.get(_LIST_TYPE), detail)
     if kind is not None:
-        yield from checks.one_of(f"{field}.{_LIST_TYPE}", kind, ("atomic", "set", "map"))
+        yield from checks.unset_or_one_of(f"{field}.{_LIST_TYPE}", kind, ("atomic", "set", "map"))
     if keys and kind != "map":
         subpath, detail = f"{field}.{_LIST_TYPE}", f"must be map if {_LIST_KEYS} is non-empty"
         yield (
@@ -260,7 +283,7 @@ def _rule(field: str, rule: Json) -> Causes:
     if expression and not expression.strip():
         detail = "messageExpression must be non-empty if specified"
         yield checks.required(f"{field}.messageExpression", detail)
-    yield from checks.one_of(f"{field}.reason", rule.get("reason"), _REASONS)
+    yield from checks.unset_or_one_of(f"{field}.reason", rule.get("reason"), _REASONS)
     if path and not path.strip():
         yield checks.invalid(f"{field}.fieldPath", path, "must be non-empty if specified")
     if _has_breaks(path, strip=False):

@@ -37,13 +37,26 @@ _VERBS: Final = (
 )
 
 
-class FlowSchemas(Strategy):
-    """flowcontrol.apiserver.k8s.io/v1 FlowSchema."""
+class _Configuration(Strategy):
+    """What FlowSchemas and priority levels have in common."""
 
     skips_schema_validation = True
     has_status = True
     status_preserves = OBJECT_METADATA
     has_generation = True
+
+    def keep_all_but_status(self, new: Json, old: Json) -> None:
+        super().keep_all_but_status(new, old)
+        new["metadata"] = dict(old["metadata"])
+
+    def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
+        """Require unique, non-empty condition types."""
+        yield from _conditions(new)
+
+
+class FlowSchemas(_Configuration):
+    """flowcontrol.apiserver.k8s.io/v1 FlowSchema."""
+
     sort_column = 2
     columns = (
         cols.NAME,
@@ -86,18 +99,10 @@ class FlowSchemas(Strategy):
         for path, rule in trees.indexed(spec, "rules", "spec."):
             yield from _rule(path, rule)
 
-    def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Require unique, non-empty condition types."""
-        yield from _conditions(new)
 
-
-class PriorityLevels(Strategy):
+class PriorityLevels(_Configuration):
     """flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration."""
 
-    skips_schema_validation = True
-    has_status = True
-    status_preserves = OBJECT_METADATA
-    has_generation = True
     columns = (
         cols.NAME,
         cols.at("Type", "spec.type"),
@@ -145,10 +150,6 @@ class PriorityLevels(Strategy):
                 yield from _limited(limited)
         else:
             yield checks.not_supported("spec.type", type_ or "", ("Exempt", "Limited"))
-
-    def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Require unique, non-empty condition types."""
-        yield from _conditions(new)
 
 
 def _conditions(obj: Json) -> Causes:
