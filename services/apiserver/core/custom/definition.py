@@ -116,9 +116,9 @@ class Definition:
         self.changed_at = revision
         """Objects written after this revision conform to the current schemas."""
         if before is not None and before.uid == self.uid:
-            # marking for deletion bumps the generation
+            # earlier releases bump the generation when they mark a CRD for deletion
             is_marked = self.is_deleted and not before.is_deleted
-            if self.generation == before.generation + is_marked:
+            if self.generation - before.generation in (0, is_marked):
                 self.changed_at = before.changed_at
         self.versions = tuple(_version(each) for each in spec["versions"])
         self.uses_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
