@@ -194,7 +194,7 @@ class NewEvents(Events):
         if after.get("series") != before.get("series"):
             yield from _series(after)
         for key, field_name in _IMMUTABLE_FIELDS.items():
-            unset = {} if key in ("involvedObject", "source") else None
+            unset: Json | None = {} if key in ("involvedObject", "source") else None
             if after.get(key, unset) != before.get(key, unset):
                 yield checks.invalid(
                     field_name, _internal_form(key, after.get(key)), checks.IMMUTABLE
