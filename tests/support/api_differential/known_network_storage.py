@@ -2,14 +2,19 @@
 
 import re
 
+from .edits import Edit
 from .histories import Step
 from .kinds import Json, Kind
 
-_CHANGED_CAUSES = {
-    "RuntimeClass": (r"tolerations\.tolerations", "tolerations"),
-    "StorageClass": ("FieldValueForbidden", "FieldValueInvalid"),
-}
-"""Causes that changed after 1.34: a pattern, and what takes its place."""
+_CHANGED_CAUSES = (
+    ("ResourceClaim|ResourceSlice", r"\]\.(name|uid|deviceID)(?= FieldValueDuplicate)", "]"),
+    ("ResourceSlice", r"(attributes\[\w+\] FieldValue)Required", r"\1Invalid"),
+    ("ResourceClaim", r"(Attribute FieldValue)Required", r"\1Invalid"),
+    ("RuntimeClass", r"tolerations\.tolerations", "tolerations"),
+    ("StorageClass", "FieldValueForbidden", "FieldValueInvalid"),
+)
+"""Causes that changed after 1.34: the kinds, a pattern, and what takes its place."""
+_MERGES = ("merge", "strategic")
 _EMPTY = re.compile(r"\[\]|matchLabels\W+(value\W+)?{}")
 _MISSING_NAME = re.compile(
     r"(csi\.driver|(spec|opaque|(results|devices)\[\d+\])\.driver|attacher|drivers\[\d+\]\.name"
@@ -26,7 +31,9 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             return any(re.search(rf'{key}(=|":|","value":){{}}', str(step)) for key in refused)
         case "NetworkPolicy" if _EMPTY.search(str(step)):  # the same row
             return our_meta.get("generation", 0) + 1 == real_meta.get("generation")
-        case "Event":  # the same row
+        case "Event" if Edit(("apiVersion",), "v1") in step.edits and step.verb in _MERGES:
+            return kind.sample.group_version != "v1"  # row "Events"
+        case "Event":  # row "Empty maps"
             return "0001-01-01" in str(step) and 'Timestamp: Invalid value: "": needs' in message
         case "PersistentVolumeClaim":  # row "Unchanged PVCs"
             is_first = our_meta.get("resourceVersion") == "<version 1>"
@@ -49,8 +56,9 @@ def _internal_policy(service: Json) -> list[object]:
 
 
 def comparable_causes(kind: Kind, causes: set[str]) -> set[str]:
-    if changed := _CHANGED_CAUSES.get(kind.name):
-        causes = {re.sub(*changed, each) for each in causes}
+    for kinds, pattern, later in _CHANGED_CAUSES:
+        if re.match(kinds, kind.name):
+            causes = {re.sub(pattern, later, each) for each in causes}
     # After 1.34, a missing driver name is not invalid too.
     causes -= {each.replace("Required", "Invalid") for each in causes if _MISSING_NAME.search(each)}
     if len(causes) > 1:  # row "Admin access"
