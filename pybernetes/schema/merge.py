@@ -134,7 +134,7 @@ def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
     """
     order = _list(patch[key])
     name = _directive_field(key, _SET_ORDER, "setElementOrder list")
-    current = _list(merged[name]) if name in merged else None
+    current = None if merged.get(name) is None else _list(merged[name])
     items = _list(patch[name]) if name in patch else None
     field = _field(type_, name)
     merge_key = MergeKey(field.merge_key)

@@ -78,3 +78,12 @@ def test_patch_that_corrupts_kind_or_api_version_is_rejected(
 def test_strategic_merge_patch_may_name_any_kind() -> None:
     result = patched(PatchType.STRATEGIC, {"apiVersion": "apps/v1", "kind": "Deployment"})
     assert (result["apiVersion"], result["kind"]) == ("v1", "ConfigMap")
+
+
+@pytest.mark.parametrize("type_", [PatchType.MERGE, PatchType.STRATEGIC])
+def test_a_merge_does_not_send_a_stored_empty_list(type_: PatchType) -> None:
+    schema = scheme.load().kind("storage.k8s.io", "v1", "CSINode")
+    for spec in ({}, {"drivers": [{"name": "a", "nodeID": "b"}]}):
+        patch = Patch(PatchRequest(type_, orjson.dumps({"spec": spec})), schema)
+        old = {"metadata": {"name": "a"}, "spec": {"drivers": []}}
+        assert patch.decoded(old, FieldValidation.WARN, Strategy(), "a").tree["spec"] == spec
