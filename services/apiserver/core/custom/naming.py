@@ -64,7 +64,10 @@ class NamesInUse:
 
 
 def is_settled(definition: Definition) -> bool:
-    """Return whether a CRD's accepted names and conditions are up to date."""
+    """Return whether a CRD's accepted names and conditions are up to date.
+
+    Differs: Kubernetes never restores the conditions if a client removes them and keeps the names.
+    """
     if definition.names != definition.accepted or not definition.is_true("Established"):
         return False
     if not approval.is_protected(definition.group):

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
+from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -96,7 +97,7 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
         yield checks.forbidden(f"{field}.nullable", "nullable cannot be true at the root")
     from . import defaults  # lazy: imports object validation, which only CRDs need
 
-    errors = []
+    errors: list[Cause] = []
     if not _is_unsupported(tree):
         errors += tuple(structure(field, tree)) or defaults.validate(field, tree)
     errors += _check_node(field, tree, _SchemaContext(is_root=True))
