@@ -21,6 +21,8 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         r"'f:volumes': {'k:[^']*': {'f:image': {'f:pull", str(ours)
     ):
         return True  # all that is left of a default pullPolicy; see `_without_image_defaults`
+    if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 404):
+        return True  # row "Metadata": a pod that an apply created as terminating; both delete it
     if _FRACTION.search(str(step)) and _sees_change(ours["body"], real["body"]):
         return True  # row "Metadata"
     if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:

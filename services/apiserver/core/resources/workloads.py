@@ -137,8 +137,9 @@ def _percent(value: str) -> int:
 
 
 def is_zero(value: Any) -> bool:
-    """Return whether an integer or percentage is zero."""
-    return value in (0, "0%")
+    """Return whether an integer or percentage is zero; as in Kubernetes, so is a word."""
+    digits = value.removesuffix("%") if isinstance(value, str) else ""
+    return value == 0 or (isinstance(value, str) and not (digits.isdecimal() and int(digits)))
 
 
 def ready(obj: Json) -> str:
