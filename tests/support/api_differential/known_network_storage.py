@@ -43,8 +43,11 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             return spec.get("devices", ...) is None
         case "Service" if step.subresource and ours["code"] == 404:  # row "`services/status`"
             return real["code"] != 404
-        case "Service" if "externalName" in spec and ours["code"] == real["code"]:
-            return _internal_policy(ours["body"]) != _internal_policy(real["body"])
+        case "Service" if spec and ours["code"] == real["code"]:
+            policy = _internal_policy(ours["body"])
+            is_defaulted_again = policy == ["Cluster", step.query.get("fieldManager")]
+            was_external = "externalName" in spec or (is_defaulted_again and ours["code"] == 200)
+            return was_external and policy != _internal_policy(real["body"])
     return False
 
 
