@@ -29,6 +29,11 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         has_zero = '"currentAverageValue":"0"' in str(ours["body"]["metadata"].get("annotations"))
         if has_zero and ours != real and _same_but_version(ours["body"], real["body"]):
             return True
+    if kind.name.endswith("WebhookConfiguration") and ours["code"] == 200 and _sends_empty(step):
+        # Row "Empty maps": it counts for the generation.
+        generations = [it["body"].get("metadata", {}).get("generation", 0) for it in (ours, real)]
+        if generations[1] == generations[0] + 1:
+            return ours["body"].get("webhooks") == real["body"].get("webhooks")
     return ours["code"] == 200 and _has_taken_a_list(step, ours["body"], real["body"])
 
 
@@ -48,10 +53,6 @@ def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
     """Row "Empty maps": an empty value in an item counts as a change of its atomic list."""
     if step.verb in ("apply", "delete") or {**ours, "metadata": 0} != {**real, "metadata": 0}:
         return False
-    if step.verb == "json":
-        is_sent = any("/0/" in it["path"] and it["value"] in ([], {}) for it in step.body)
-    else:
-        is_sent = _has_empty_in_item(step.edited({} if step.verb == "update" else step.body))
     manager = step.query.get("fieldManager")
     our_size, real_size = (
         len(
@@ -59,7 +60,15 @@ def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
         )
         for obj in (ours, real)
     )
-    return is_sent and our_size < real_size
+    return _sends_empty(step) and our_size < real_size
+
+
+def _sends_empty(step: Step) -> bool:
+    if step.verb == "json":
+        return any(
+            "/0/" in it["path"] and _has_empty_in_item(it["value"], True) for it in step.body
+        )
+    return _has_empty_in_item(step.edited({} if step.verb == "update" else step.body))
 
 
 def _has_empty_in_item(tree: Any, is_in_item: bool = False) -> bool:
