@@ -84,16 +84,18 @@ class Cluster:
             return response.status, orjson.loads(await response.read())
 
     async def watch(self, kind: str) -> None:
-        path = f"{path_of(kind)}?watch=true&resourceVersion=0&timeoutSeconds=86400"
-        async with self._session.get(path) as response:
-            async for line in response.content:
-                event = orjson.loads(line)
-                assert event["type"] != "ERROR", event
-                meta = event["object"]["metadata"]
-                prefix = (meta.get("namespace") or meta["name"]).partition("-")[0]
-                if handler := self.handlers.get(prefix):
-                    handler(event["object"], event["type"] == "DELETED")
-        raise AssertionError(f"the watch of {kind} ended")
+        """Watch for good. A server ends the watch of a client that has fallen behind."""
+        path, version = f"{path_of(kind)}?watch=true&timeoutSeconds=86400", "0"
+        while True:
+            async with self._session.get(f"{path}&resourceVersion={version}") as response:
+                async for line in response.content:
+                    event = orjson.loads(line)
+                    assert event.get("type") in ("ADDED", "MODIFIED", "DELETED"), event
+                    meta = event["object"]["metadata"]
+                    version = meta["resourceVersion"]
+                    prefix = (meta.get("namespace") or meta["name"]).partition("-")[0]
+                    if handler := self.handlers.get(prefix):
+                        handler(event["object"], event["type"] == "DELETED")
 
     async def probe(self) -> None:
         """Change a ReplicaSet again and again, to measure how far the controllers lag."""
