@@ -20,7 +20,7 @@ from .auth.authn import User
 from .auth.reviews import Reviews
 from .auth.tokens import REQUEST, TokenRequests
 from .backends.sealed_logs import SealedLogs
-from .core import meta
+from .core import meta, trees
 from .core.custom.kind import CustomResource
 from .core.request_notes import warn_on_error
 from .core.resources import pods
@@ -177,12 +177,14 @@ class Operations:
         options: Options,
         user: User,
         media_type: str = JSON_TYPE,
+        *,
+        needs_name: bool = False,
     ) -> Written:
         """Create an object, or handle a create on a subresource such as binding or eviction."""
         resource_type, plural = target.served, target.served.resource.plural
         check_verb(resource_type, target.subresource, "create")
         if target.subresource == "binding" or plural == "bindings":
-            return await self._bind(target, body, media_type, options)
+            return await self._bind(target, body, media_type, options, needs_name)
         if target.subresource == "eviction":
             decoded = self._decode_subresource(target, body, media_type, options)
             with warn_on_error(decoded.warnings):
@@ -425,7 +427,7 @@ class Operations:
         return self._reader if "watch" in resource_type.verbs else self._computed
 
     async def _bind(
-        self, target: Target, body: bytes, media_type: str, options: Options
+        self, target: Target, body: bytes, media_type: str, options: Options, needs_name: bool
     ) -> Written:
         type_ = self.resources.scheme.kind("", "v1", "Binding")
         assert type_ is not None
@@ -433,7 +435,8 @@ class Operations:
         with warn_on_error(decoded.warnings):
             _check_namespace(target, decoded.tree)
             await self._admit(target, decoded.tree, options)
-            name = str(decoded.tree.get("metadata", {}).get("name", ""))
+            # over gRPC, the reference's name is enough
+            name = trees.name_of(decoded.tree) or ("" if needs_name else target.name)
             if target.name not in ("", name):
                 raise BadRequest("name in URL does not match name in Binding object")
             pods.check_binding(decoded.tree)

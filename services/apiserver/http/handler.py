@@ -304,6 +304,7 @@ class Handler:
             request_options.options(request),
             user,
             request_options.media_type(request),
+            needs_name=True,
         )
         return _write_response(renderer, written)
 

@@ -20,6 +20,7 @@ from pybernetes.schema import entries, fieldsets, managed, scheme
 from pybernetes.schema.entries import APPLY, UPDATE, Manager
 from pybernetes.schema.fieldsets import Fields
 from pybernetes.schema.managed import Conflicts
+from pybernetes.schema.nulls import with_nulls
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies, trees
@@ -125,7 +126,8 @@ class Ownership:
         try:
             if not managers and live:
                 before = replace(key, name=managed.BEFORE_APPLY, operation=UPDATE)
-                managers = managed.created(served.type, live, before, self._now(), ignored)
+                stored = with_nulls(served.type, live, is_stored=True)
+                managers = managed.created(served.type, stored, before, self._now(), ignored)
             try:
                 tree, after = merged(force=force)
             except Conflicts as conflicts:
