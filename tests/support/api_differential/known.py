@@ -51,7 +51,7 @@ def comparable(kind: Kind, seen: Json) -> Json:
     for row in body.get("rows") or () if kind.name == "Node" else ():
         row["cells"][8] = row["cells"][8].partition(" (")[0]  # the architecture came after 1.34
     for column in body.get("columnDefinitions", ()):
-        del column["description"]  # row "Descriptions"
+        del column["description"]  # row "Messages"
     warnings = [it for it in seen["warnings"] if not any(ours in it for ours in _OUR_WARNINGS)]
     # How often a controller has written is a matter of timing.
     body = _without_versions(body) if kind.has_controller else body

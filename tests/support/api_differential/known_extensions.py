@@ -12,25 +12,25 @@ _EMPTY_BYTES = re.compile(r'(caBundle|certificate)(=|":|","value":)""')
 
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     if kind.name == "Widget" and step.verb == "merge" and ours["code"] == 422:
-        # Rows "Status 500" and "Custom resource status"
+        # Rows "Status 500" and "Status writes"
         is_mistyped = any(edit.path in (("kind",), ("apiVersion",)) for edit in step.edits)
         if is_mistyped and (step.subresource == "status" or real["code"] == 500):
             return True
     if kind.name == "ValidatingAdmissionPolicy" and (ours["code"], real["code"]) == (404, 201):
-        return step.subresource == "status"  # row "`services/status`"
+        return step.subresource == "status"  # row "Status writes"
     if ours["code"] == real["code"] < 300 and _EMPTY_BYTES.search(str(step)):
-        return _same_but_version(ours["body"], real["body"])  # row "Empty maps"
+        return _same_but_version(ours["body"], real["body"])  # row "Empty values"
     if real["code"] != 200:
         return False
     if kind.name == "CustomResourceDefinition" and step.subresource and _is_stuck(real["body"]):
         return True
     if kind.name == "HorizontalPodAutoscaler" and step.subresource and ours["code"] == 200:
-        # Row "HPA v1": Kubernetes stores the zero of this annotation only with the next write.
+        # Row "Defaults on reads": Kubernetes stores this zero only with the next write.
         has_zero = '"currentAverageValue":"0"' in str(ours["body"]["metadata"].get("annotations"))
         if has_zero and ours != real and _same_but_version(ours["body"], real["body"]):
             return True
     if kind.name.endswith("WebhookConfiguration") and ours["code"] == 200 and _sends_empty(step):
-        # Row "Empty maps": it counts for the generation.
+        # Row "Empty values": it counts for the generation.
         generations = [it["body"].get("metadata", {}).get("generation", 0) for it in (ours, real)]
         if generations[1] == generations[0] + 1:
             return ours["body"].get("webhooks") == real["body"].get("webhooks")
@@ -43,14 +43,14 @@ def _same_but_version(ours: Json, real: Json) -> bool:
 
 
 def _is_stuck(crd: Json) -> bool:
-    """Row "CRD status": Kubernetes never restores conditions that a client has removed."""
+    """Row "Status writes": Kubernetes never restores conditions that a client has removed."""
     true = {it["type"] for it in crd["status"]["conditions"] or () if it["status"] == "True"}
     is_accepted = crd["status"]["acceptedNames"] == crd["spec"]["names"]
     return is_accepted and not true & {"NamesAccepted", "Established"}
 
 
 def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
-    """Row "Empty maps": an empty value in an item counts as a change of its atomic list."""
+    """Row "Empty values": an empty value in an item counts as a change of its atomic list."""
     if step.verb in ("apply", "delete") or {**ours, "metadata": 0} != {**real, "metadata": 0}:
         return False
     manager = step.query.get("fieldManager")
@@ -81,7 +81,8 @@ def _has_empty_in_item(tree: Any, is_in_item: bool = False) -> bool:
 
 def comparable(kind: Kind, body: Json) -> Json:
     for row in body.get("rows") or () if kind.name == "HorizontalPodAutoscaler" else ():
-        annotations = row["object"]["metadata"].setdefault("annotations", {})  # row "HPA v1"
+        # Row "Internal types"
+        annotations = row["object"]["metadata"].setdefault("annotations", {})
         annotations.pop("autoscaling.alpha.kubernetes.io/current-metrics", None)
     names = [column["name"] for column in body.get("columnDefinitions", ())]
     if kind.name == "ServiceAccount" and "Secrets" in names:  # removed after 1.34

@@ -26,22 +26,22 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     our_meta, real_meta = (it["body"].get("metadata", {}) for it in (ours, real))
     message, spec = real["body"].get("message", ""), real["body"].get("spec", {})
     match kind.name:
-        case "ConfigMap" | "Secret":  # row "Empty maps"
+        case "ConfigMap" | "Secret":  # row "Empty values"
             refused = re.findall(r"(\w+): Forbidden: field is immutable when", message)
             return any(re.search(rf'{key}(=|":|","value":){{}}', str(step)) for key in refused)
         case "NetworkPolicy" if _EMPTY.search(str(step)):  # the same row
             return our_meta.get("generation", 0) + 1 == real_meta.get("generation")
         case "Event" if Edit(("apiVersion",), "v1") in step.edits and step.verb in _MERGES:
-            return kind.sample.group_version != "v1"  # row "Events"
-        case "Event":  # row "Empty maps"
+            return kind.sample.group_version != "v1"  # row "Internal types"
+        case "Event":  # row "Empty values"
             return "0001-01-01" in str(step) and 'Timestamp: Invalid value: "": needs' in message
-        case "PersistentVolumeClaim":  # row "Unchanged PVCs"
+        case "PersistentVolumeClaim":  # row "Defaults on reads"
             is_first = our_meta.get("resourceVersion") == "<version 1>"
             bumped = {**ours["body"], "metadata": {**our_meta, "resourceVersion": "<version 2>"}}
             return is_first and bumped == real["body"]
         case "ResourceSlice":  # after 1.34, no devices are not null, and so have no manager
             return spec.get("devices", ...) is None
-        case "Service" if step.subresource and ours["code"] == 404:  # row "`services/status`"
+        case "Service" if step.subresource and ours["code"] == 404:  # row "Status writes"
             return real["code"] != 404
         case "Service" if spec and ours["code"] == real["code"]:
             policy = _internal_policy(ours["body"])
@@ -52,7 +52,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
 
 
 def _internal_policy(service: Json) -> list[object]:
-    """The value and its managers. Row "ExternalName"."""
+    """The value and its managers. Row "Defaults on reads"."""
     entries = service["metadata"].get("managedFields", ())
     managers = [it["manager"] for it in entries if "f:internalTrafficPolicy" in str(it)]
     return [service["spec"].get("internalTrafficPolicy"), *managers]
@@ -64,7 +64,7 @@ def comparable_causes(kind: Kind, causes: set[str]) -> set[str]:
             causes = {re.sub(pattern, later, each) for each in causes}
     # After 1.34, a missing driver name is not invalid too.
     causes -= {each.replace("Required", "Invalid") for each in causes if _MISSING_NAME.search(each)}
-    if len(causes) > 1:  # row "Admin access"
+    if len(causes) > 1:  # row "Order of errors"
         causes = {each for each in causes if not each.endswith("adminAccess FieldValueForbidden")}
     if kind.name.startswith("ResourceClaim") and "spec FieldValueInvalid" in causes:
         # After 1.34, a spec that may not change is no longer validated too.

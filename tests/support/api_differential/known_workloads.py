@@ -14,7 +14,7 @@ _TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     """Whether a known difference leaves the servers with different objects."""
     if "Pod Overhead set without" in real["body"].get("message", ""):
-        return '"overhead":{}' in str(step)  # row "Empty maps"
+        return '"overhead":{}' in str(step)  # row "Empty values"
     if step.subresource == "resize" and ours["code"] != real["code"] and "claims" in str(step):
         return _RESIZED in str((ours, real))  # row "Resize"
     if step.verb == "apply" and re.search(
@@ -22,12 +22,12 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     ):
         return True  # all that is left of a default pullPolicy; see `_without_image_defaults`
     if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 404):
-        return True  # row "Metadata": a pod that an apply created as terminating; both delete it
+        return True  # row "Order of errors": both delete the pod
     if _FRACTION.search(str(step)) and _sees_change(ours["body"], real["body"]):
-        return True  # row "Metadata"
+        return True  # row "Empty values"
     if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:
         return False
-    # Row "Metadata": Kubernetes stores default labels late, with a write that changes nothing else.
+    # Row "Defaults on reads": Kubernetes stores default labels with the next write.
     our_version, real_version = (_version(it["body"]) for it in (ours, real))
     labels = real["body"]["metadata"].get("labels")
     template = real["body"].get("spec", {}).get("template", {})
@@ -72,7 +72,7 @@ def comparable(kind: Kind, body: Json) -> Json:
     body = _without_image_defaults(body)
     if details := body.get("details"):
         details["causes"] = _causes(kind, details.get("causes", []))
-    for row in body.get("rows") or () if kind.name == "DaemonSet" else ():  # row "Metadata"
+    for row in body.get("rows") or () if kind.name == "DaemonSet" else ():  # row "Internal types"
         row["object"]["metadata"].setdefault("annotations", {}).pop(_TEMPLATE_GENERATION, None)
     return body
 
