@@ -61,6 +61,12 @@ class Replicas:
         since = available_at(self.owner, pod)
         return since is not None and since <= self.now
 
+    def is_blocked(self, ordinal: int) -> bool:
+        """Whether an ordinal has no pod, and must wait for its name or for a PVC to be removed."""
+        return ordinal not in self.pods and (
+            ordinal in self.taken or claims.are_terminating(self.owner, ordinal, self.claims)
+        )
+
     @property
     def surplus(self) -> list[int]:
         """The ordinals outside the desired range, highest first."""
@@ -140,7 +146,11 @@ def _ordered_steps(replicas: Replicas, broken: Container[int]) -> Iterator[Actio
 
 
 def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
+    """Sync the ordinals in batches of 1, 2, 4 and so on; a blocked one makes its batch the last."""
     ordinals = desired_ordinals(replicas.owner)
+    blocked = next((n for n, each in enumerate(ordinals, 1) if replicas.is_blocked(each)), 0)
+    if blocked:
+        ordinals = ordinals[: (1 << blocked.bit_length()) - 1]
     existing = [ordinal for ordinal in ordinals if ordinal in replicas.pods]
     terminal = [ordinal for ordinal in existing if pods.is_terminal(replicas.pods[ordinal])]
     yield from _delete_terminal(replicas, terminal)
@@ -150,8 +160,9 @@ def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
     for ordinal in existing:
         if ordinal not in terminal:
             yield from _sync_identity(replicas, ordinal)
-    yield from _sync_claims(replicas, replicas.surplus)
-    yield from _delete_pods(replicas, [*replicas.surplus, *outdated(replicas)])
+    if not blocked:
+        yield from _sync_claims(replicas, replicas.surplus)
+        yield from _delete_pods(replicas, [*replicas.surplus, *outdated(replicas)])
 
 
 def outdated(replicas: Replicas) -> Iterator[int]:
@@ -224,7 +235,7 @@ def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
     ready: dict[int, Create] = {}
     claim_creates: list[Create] = []
     for ordinal in ordinals:
-        if ordinal in replicas.taken or claims.are_terminating(owner, ordinal, replicas.claims):
+        if replicas.is_blocked(ordinal):
             continue
         if needed := claims.create_missing(owner, ordinal, replicas.claims):
             claim_creates += needed

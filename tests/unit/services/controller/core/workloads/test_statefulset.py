@@ -234,10 +234,12 @@ def test_parallel_update_without_max_unavailable_waits_only_for_higher_ordinals(
     assert steps(db(**PARALLEL), broken, pod(1, "v1"), pod(2, ready_for_s=None)) == []
 
 
-def test_ordinal_is_skipped_while_a_foreign_pod_has_its_name() -> None:
-    foreign = pod(0, labels={"app": "web"}, ownerReferences=[])
-    assert steps(db(), foreign) == []
-    assert steps(db(**PARALLEL), foreign) == ["+db-1 v2", "+db-2 v2"]
+def test_foreign_pod_with_a_needed_name_stops_later_batches_scale_down_and_update() -> None:
+    first, second = (pod(each, labels={"app": "web"}, ownerReferences=[]) for each in (0, 1))
+    assert steps(db(), first) == []
+    assert steps(db(**PARALLEL), first) == []
+    assert steps(db(replicas=5, **PARALLEL), second) == ["+db-0 v2", "+db-2 v2"]
+    assert steps(db(**PARALLEL), pod(0, "v1"), second, pod(2, "v1"), pod(3, "v1")) == []
 
 
 def test_new_pod_has_its_name_hostname_labels_and_pvcs() -> None:
