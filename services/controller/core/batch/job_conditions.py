@@ -68,7 +68,7 @@ def decide(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> JobCond
         return condition("FailureTarget", *failure, now)
     if is_indexed(job.spec) and (rule := policies.success(job.spec, counts.completed_indexes)):
         return condition("SuccessCriteriaMet", "SuccessPolicy", rule, now)
-    if _is_complete(job, owned, counts):
+    if has_enough_successes(job, counts) and not any(map(pods.is_active, owned)):
         text = "Reached expected number of succeeded pods"
         return condition("SuccessCriteriaMet", "CompletionsReached", text, now)
     return None
@@ -118,10 +118,8 @@ def deadline(job: Job) -> datetime | None:
     return start + timestamps.span(seconds)
 
 
-def _is_complete(job: Job, owned: list[Pod], counts: Counts) -> bool:
-    """Whether no pod is active and enough succeeded; one is enough if completions is unset."""
-    if any(pods.is_active(pod) for pod in owned):
-        return False
+def has_enough_successes(job: Job, counts: Counts) -> bool:
+    """Whether the Job completes once no pod is active; without completions, one is enough."""
     if job.spec.completions is None:
         return counts.succeeded > 0
     return counts.succeeded >= job.spec.completions

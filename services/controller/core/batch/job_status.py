@@ -53,6 +53,8 @@ def write_status(
         is_counted = all(step is Step.RELEASE for step in steps.values())
         if is_counted and not status.active and not status.terminating:
             status, events = _finish(job, status, interim, now)
+    elif job.spec.suspend and job_conditions.has_enough_successes(job, counts):
+        pass  # deleting its pods completes the Job, so it is never suspended
     elif job.metadata.deletion_timestamp is None:
         status, events = _sync_suspension(job, status, now)
     if status != job.status:

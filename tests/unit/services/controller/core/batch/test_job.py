@@ -293,6 +293,14 @@ def test_suspended_job_deletes_its_pods_and_clears_start_time() -> None:
     assert [act.reason for act in each(result, RecordEvent)] == ["Suspended"]
 
 
+def test_job_that_suspension_completes_gets_no_suspended_condition() -> None:
+    queue = job(suspend=True, completions=None, parallelism=2, status={"succeeded": 1})
+    result = actions(queue, pod("a"))
+    assert status(result).keys() & {"conditions", "startTime"} == {"startTime"}
+    assert [act.obj.metadata.name for act in each(result, Delete)] == released(result) == ["a"]
+    assert last_condition(actions(queue)) == ("SuccessCriteriaMet", "CompletionsReached")
+
+
 def test_orphans_are_adopted_with_the_finalizer() -> None:
     orphan = pod("a", metadata={"ownerReferences": [], "finalizers": []})
     assert actions(job(), orphan) == [Adopt(job(), orphan, TRACKING)]
