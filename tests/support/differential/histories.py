@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, TypeVar
 
+from .races import without_races
 from .steps import COST, ELSEWHERE, FINALIZER, HOME, RESOURCES, Json, Step, pod_template
 from .versions import versions
 
@@ -30,7 +31,7 @@ def generate(seed: int) -> tuple[str, list[Step]]:
     for _ in range(OPERATIONS):
         steps.append(replace(rng.choice(operations)(), settles=rng.random() > HURRIED))
     steps += [Step("hold", body=False), Step("release")]
-    return theme.__name__, steps
+    return theme.__name__, without_races(steps)
 
 
 class Draw:
@@ -96,7 +97,7 @@ class Draw:
 
     def nodes(self) -> Theme:
         def node(name: str) -> Step:
-            labels = {"pool": "$", "topology.kubernetes.io/zone": name}
+            labels = {"pool": "$-pool", "topology.kubernetes.io/zone": name}
             ready = {"conditions": [{"type": "Ready", "status": "True"}]}
             return Step("create", "Node", name, {"metadata": {"labels": labels}, "status": ready})
 
@@ -258,7 +259,7 @@ def daemonsets(draw: Draw) -> Theme:
     def create() -> Step:
         # with a limit of one node, chance decides which is first
         spec = {"updateStrategy": rolling(0, 2), **draw.some(**fields)}
-        return draw.workload("DaemonSet", "web", spec, nodeSelector={"pool": "$"})
+        return draw.workload("DaemonSet", "web", spec, nodeSelector={"pool": "$-pool"})
 
     def change_node() -> Step:
         known = f"node.kubernetes.io/{draw.one('unschedulable', 'disk-pressure', 'not-ready')}"
@@ -266,7 +267,7 @@ def daemonsets(draw: Draw) -> Theme:
         taints = [{"key": draw.one("busy", known), "effect": effect}]
         change = draw.field(
             spec=(*[{"taints": taints}] * 2, {"taints": []}, {"unschedulable": True}),
-            metadata=({"labels": {"pool": None}}, {"labels": {"pool": "$"}}),
+            metadata=({"labels": {"pool": None}}, {"labels": {"pool": "$-pool"}}),
         )
         return Step("patch", "Node", draw.one(*NODES), change)
 

@@ -65,8 +65,13 @@ def describe(
         observed = obj.get("status", {}).get("observedGeneration")
         if observed and obj["kind"] != "Pod":
             described["isObserved"] = observed == obj["metadata"]["generation"]
+        if has_orphans and obj["kind"] == "StatefulSet" and "deletionTimestamp" in obj["metadata"]:
+            # each sync of Kubernetes' fails to adopt them, so the status stays as chance left it
+            return described | {"status": None, "isObserved": None}
         return _without_known_differences(described)
 
+    revisions = (obj for obj in objects.values() if obj["kind"] == "ControllerRevision")
+    has_orphans = any(not each["metadata"].get("ownerReferences") for each in revisions)
     ending = {obj["kind"] for obj in objects.values() if "deletionTimestamp" in obj["metadata"]}
     left_out = "ControllerRevision" if "StatefulSet" in ending else ""  # see docs/differences.md
     return {uid: comparable(obj) for uid, obj in objects.items() if obj["kind"] != left_out}
