@@ -218,8 +218,14 @@ def test_status_subresource_supports_server_side_apply(
     }
     applied = api.patch(f"{path}/status?fieldManager=teller&force=true", config, APPLY)
     assert contains(applied["status"], STATUSES[resource][0])
-    owners = {each["manager"]: each for each in applied["metadata"]["managedFields"]}
-    assert (owners["teller"]["operation"], owners["teller"]["subresource"]) == ("Apply", "status")
+    entries = applied["metadata"].get("managedFields", ())
+    owned = [
+        (it["operation"], it.get("subresource")) for it in entries if it["manager"] == "teller"
+    ]
+    # a CSR's conditions belong to its approval subresource
+    assert owned == (
+        [] if original["kind"] == "CertificateSigningRequest" else [("Apply", "status")]
+    )
     status = {**applied["status"], **STATUSES[resource][1]}
     steps = [{"op": "replace", "path": "/status", "value": status}]
     assert contains(api.patch(f"{path}/status", steps, JSON_PATCH)["status"], STATUSES[resource][1])

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from pybernetes.schema import nulls, scheme
 from tests.support.api_session import MERGE, SERVER_CONDITIONS, ApiSession
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.kube_messages import decode_body, encode_body
@@ -40,7 +41,9 @@ def test_kind_round_trips_through_protobuf(
     if kind.plural in SERVER_CONDITIONS:  # the server has updated its status meanwhile
         created = protobuf_request(kube, "GET", path)[1]
     assert created == protobuf_request(kube, "GET", path)[1]
-    assert {**created, "status": {}} == {**as_json, "status": {}}
+    group, _, version = kind.group_version.rpartition("/")
+    with_nulls = nulls.with_nulls(scheme.load().kind(group, version, name), created)
+    assert {**with_nulls, "status": {}} == {**as_json, "status": {}}
     created["metadata"].setdefault("annotations", {})["typed"] = "twice"
     status, updated = protobuf_request(kube, "PUT", path, created)
     assert (status, updated["metadata"]["annotations"]["typed"]) == (200, "twice")

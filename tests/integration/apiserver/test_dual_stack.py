@@ -57,7 +57,10 @@ def test_a_cluster_becomes_dual_stack_and_allocates_and_releases_both(ours: Envi
     ours.start_apiserver(f"--service-cluster-ip-range={IPV4},fd00::/127")  # one IPv6 address
     ranges = ours.request("GET", f"{NETWORKING}/servicecidrs/kubernetes")[1]["spec"]["cidrs"]
     assert ranges == [IPV4, "fd00::/127"]
-    assert write("a", "RequireDualStack", "?dryRun=All") == (200, [first, "fd00::1"])
+    assert write("a", "RequireDualStack", "?dryRun=All") == (
+        200,
+        [first, "fd00::"],
+    )  # a placeholder
     assert allocated(ours.request, "a") == [first]
     assert write("a", "RequireDualStack") == (200, [first, "fd00::1"])
 

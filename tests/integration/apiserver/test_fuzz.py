@@ -33,7 +33,7 @@ def test_invalid_json_patch_of_scale_is_rejected(tmp_path: Path) -> None:
         for path, value in (("/spec", []), ("/spec/replicas", "many"), ("/kind", "Pod")):
             patch = [{"op": "add", "path": path, "value": value}]
             status, error = server.request("PATCH", f"{sets}/web/scale", patch, headers=types)
-            assert (status, error["reason"]) == (400, "BadRequest"), error
+            assert (status, error["reason"]) == (422, "Invalid"), error
         patch = [{"op": "add", "path": "/spec/replicas", "value": 3}]
         status, scaled = server.request("PATCH", f"{sets}/web/scale", patch, headers=types)
         assert (status, scaled["spec"]) == (200, {"replicas": 3})

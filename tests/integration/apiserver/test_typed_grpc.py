@@ -12,6 +12,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.normalise import normalise
+from pybernetes.schema.nulls import with_nulls
 from pybernetes.schema.typed_services import methods_of, service_name
 from pybernetes.schema.wire_parts import delimited
 from tests.support import custom_resources
@@ -126,6 +127,7 @@ def test_object_lifecycle_for_every_kind(harness: Harness, kind: SampleKind) -> 
     assert obj.metadata.uid == created.metadata.uid == over_rest["metadata"]["uid"]
     decoded = wire.decode(served.type, obj.SerializeToString())
     normalise(served.type, decoded)
+    decoded = with_nulls(served.type, decoded)
     for key in over_rest.keys() - {"kind", "apiVersion", "metadata", "status"}:
         assert decoded[key] == over_rest[key]
     selected = {**scope, "labelSelector": f"typed={kind.plural}"}

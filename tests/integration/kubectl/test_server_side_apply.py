@@ -303,7 +303,7 @@ def test_conflicts_are_detected_across_api_versions(kube: ApiServerProcess) -> N
 
 
 def test_apply_to_scale_conflicts_with_the_owner_of_replicas(kube: ApiServerProcess) -> None:
-    apply(kube, deployment("scaled"), "a")
+    apply(kube, deployment("scaled", replicas=1), "a")
     kube.kubectl("scale", "deployment/scaled", "--replicas=4")
     tree = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "scaled"}}
     status, error = apply(kube, {**tree, "spec": {"replicas": 5}}, "b", subresource="/scale")

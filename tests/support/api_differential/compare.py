@@ -49,7 +49,7 @@ def both(directory: Path) -> Iterator[Servers]:
     """Run ours and the reference; ours emulates the reference's release."""
     with ExitStack() as running:
         real = kube_apiserver.Reference(directory / "reference", "etcd", disabled_plugins=_OFF)
-        real.path = str(Path(kube_apiserver.controller_manager()).with_name("kube-apiserver"))
+        real.path = str(Path(kube_apiserver.controller_manager() or "").with_name("kube-apiserver"))
         real.store_flags, real.flags = ("--unsafe-no-fsync",), ("--allow-privileged",)
         real.flags += ("--api-audiences=https://kubernetes.default.svc.cluster.local",)
         running.enter_context(real.running())

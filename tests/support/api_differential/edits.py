@@ -72,7 +72,8 @@ class Edit:
         value = self.applied(obj, is_patch=keys == self.path)
         for key in keys:
             value = (value or {}).get(key)
-        return _put({}, keys, value)
+        patch: Json = _put({}, keys, value)
+        return patch
 
 
 def _put(tree: Any, path: tuple[str | int, ...], value: Any) -> Any:
@@ -105,7 +106,7 @@ def _edit(field: Field, value: Any, path: tuple[str | int, ...], random: Random)
         if field.repeated and isinstance(value, list):
             index = random.randrange(len(value))
             value, path = value[index], (*path, index)
-        if not field.map:
+        if field.type and not field.map:
             members = value if isinstance(value, dict) else {}
             child = _choose(field.type, members, random)
             return _edit(child, members.get(child.json), (*path, child.json), random)
@@ -151,14 +152,14 @@ def _one(field: Field, random: Random, depth: int) -> Any:
             return random.random() < 0.6
         case Scalar.BYTES:
             return "YQ=="
-        case Scalar.MESSAGE if field.type.json:
+        case Scalar.MESSAGE if field.type and field.type.json:
             return random.choice(_FORMS.get(field.type.json, ({"type": "string"},)))
-        case Scalar.MESSAGE:
+        case Scalar.MESSAGE if field.type:
             return _minimal(field.type, random, depth + 1)
     return random.choice(_by_name(_NUMBERS, field, (1, 2, 3, 600)))
 
 
-def _by_name(table: dict[str, tuple], field: Field, default: tuple) -> tuple:
+def _by_name(table: Json, field: Field, default: Any) -> Any:
     return next((it for name, it in table.items() if re.fullmatch(name, field.json)), default)
 
 

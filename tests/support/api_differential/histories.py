@@ -12,12 +12,12 @@ from .kinds import NAMESPACE, ROTATION, Json, Kind
 
 STEPS = 7
 _VERBS = ("update", "replace", "merge", "strategic", "json", "apply", "apply")
-_POSTED = {
+_POSTED: dict[str, Json] = {
     "binding": {"apiVersion": "v1", "kind": "Binding", "target": {"kind": "Node", "name": "a"}},
     "eviction": {"apiVersion": "policy/v1", "kind": "Eviction"},
     "token": {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}},
 }
-_SCALE = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 2}}
+_SCALE: Json = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 2}}
 _OTHER_VERSIONS = {
     "Scale": ("apps/v1", "apps/v1beta2", "extensions/v1beta1", "v1"),
     "Eviction": ("policy/v1beta1", "v1"),
@@ -71,7 +71,7 @@ _VARIANTS = {
     ),
 }
 """Valid objects to which other rules apply than to the kind's sample."""
-_BACKDATE = [
+_BACKDATE: list[Json] = [
     {"op": "add", "path": "/metadata/managedFields/0/time", "value": OLD_TIME},
     {"op": "add", "path": "/metadata/annotations", "value": {"a": "a"}},
 ]
@@ -158,8 +158,8 @@ def _step(kind: Kind, manifest: Json, random: Random) -> tuple[Step, Json]:
     edited = manifest if part == "scale" else edit.applied(body)
     if verb == "json":
         operation = "remove" if edit.value == REMOVE else random.choice(("add", "add", "replace"))
-        patch = [{"op": operation, "path": edit.pointer, "value": edit.value}]
-        return Step(verb, patch, subresource=part), edited
+        operations = [{"op": operation, "path": edit.pointer, "value": edit.value}]
+        return Step(verb, operations, subresource=part), edited
     if verb in ("merge", "strategic", "apply") and random.random() < 0.6:
         head = {key: body[key] for key in ("apiVersion", "kind")} if verb == "apply" else {}
         patch = {**head, **edit.fragment(body)}

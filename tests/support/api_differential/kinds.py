@@ -72,10 +72,11 @@ def _kind(sample: SampleKind) -> Kind:
     group, _, version = sample.group_version.rpartition("/")
     key = ("apps", "v1", "replicasets") if is_custom else (group, version, sample.plural)
     served = known.by_plural(*key)
+    assert served is not None
     subresources = {
-        name: known.kind(each.group, each.version, each.kind)
+        name: type_
         for name, each in served.subresources.items()
-        if name not in _STREAMS
+        if name not in _STREAMS and (type_ := known.kind(each.group, each.version, each.kind))
     }
     name = "Widget" if is_custom else served.resource.kind
     return Kind(sample, name, served.type, subresources, "watch" in served.verbs)

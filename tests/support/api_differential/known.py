@@ -15,7 +15,7 @@ def is_intended(kind: Kind, ours: Json, real: Json) -> bool:
     """Whether two responses with different status codes are a known difference."""
     # Row "Status 500"
     if real["body"].get("message") == "resource name may not be empty":
-        return ours["code"] == 403  # a pod's runtimeClassName
+        return bool(ours["code"] == 403)  # a pod's runtimeClassName
     return real["code"] == 500 and not real["body"].get("reason") and ours["code"] in (400, 422)
 
 

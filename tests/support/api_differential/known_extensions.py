@@ -33,7 +33,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         # Row "Empty values": it counts for the generation.
         generations = [it["body"].get("metadata", {}).get("generation", 0) for it in (ours, real)]
         if generations[1] == generations[0] + 1:
-            return ours["body"].get("webhooks") == real["body"].get("webhooks")
+            return bool(ours["body"].get("webhooks") == real["body"].get("webhooks"))
     return ours["code"] == 200 and _has_taken_a_list(step, ours["body"], real["body"])
 
 

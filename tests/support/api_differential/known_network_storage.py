@@ -30,7 +30,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             refused = re.findall(r"(\w+): Forbidden: field is immutable when", message)
             return any(re.search(rf'{key}(=|":|","value":){{}}', str(step)) for key in refused)
         case "NetworkPolicy" if _EMPTY.search(str(step)):  # the same row
-            return our_meta.get("generation", 0) + 1 == real_meta.get("generation")
+            return bool(our_meta.get("generation", 0) + 1 == real_meta.get("generation"))
         case "Event" if Edit(("apiVersion",), "v1") in step.edits and step.verb in _MERGES:
             return kind.sample.group_version != "v1"  # row "Internal types"
         case "Event":  # row "Empty values"
@@ -38,11 +38,11 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         case "PersistentVolumeClaim":  # row "Defaults on reads"
             is_first = our_meta.get("resourceVersion") == "<version 1>"
             bumped = {**ours["body"], "metadata": {**our_meta, "resourceVersion": "<version 2>"}}
-            return is_first and bumped == real["body"]
+            return bool(is_first and bumped == real["body"])
         case "ResourceSlice":  # after 1.34, no devices are not null, and so have no manager
             return spec.get("devices", ...) is None
         case "Service" if step.subresource and ours["code"] == 404:  # row "Status writes"
-            return real["code"] != 404
+            return bool(real["code"] != 404)
         case "Service" if spec and ours["code"] == real["code"]:
             policy = _internal_policy(ours["body"])
             is_defaulted_again = policy == ["Cluster", step.query.get("fieldManager")]

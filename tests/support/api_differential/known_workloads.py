@@ -35,7 +35,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     if not is_default or real_version != our_version + 1:
         return False
     metadata = {**ours["body"]["metadata"], "resourceVersion": f"<version {real_version}>"}
-    return {**ours["body"], "metadata": metadata} == real["body"]
+    return bool({**ours["body"], "metadata": metadata} == real["body"])
 
 
 def _sees_change(ours: Json, real: Json) -> bool:
@@ -44,7 +44,7 @@ def _sees_change(ours: Json, real: Json) -> bool:
         immutable = r"spec\.template: Invalid|spec: Forbidden"
         return bool(re.search(immutable, str(real))) and not re.search(immutable, str(ours))
     generations = [it.get("metadata", {}).get("generation", 0) for it in (ours, real)]
-    return generations[1] == generations[0] + 1
+    return bool(generations[1] == generations[0] + 1)
 
 
 def _version(obj: Json) -> int:

@@ -51,7 +51,7 @@ class Masks:
         if key == "cells" and _AGE.fullmatch(value):
             return "<age>"
         value = _TOKEN_VOLUME.sub("<suffix>", _NOW.sub("<now>", value))
-        return _PATTERN.sub(lambda match: self._number(match.lastgroup, match[0]), value)
+        return _PATTERN.sub(lambda match: self._number(str(match.lastgroup), match[0]), value)
 
     def _number(self, what: str, value: str) -> str:
         seen = self._seen[what]

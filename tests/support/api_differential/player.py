@@ -36,7 +36,7 @@ class Player:
             self._name += f"-{next(_PLAYS[id(server)])}"
         self._path = f"{kind.collection}/{self._name}"
         self._selected = f"{kind.collection}?fieldSelector=metadata.name%3D{self._name}"
-        self._since = ""
+        self._since: Json = {}
 
     def __enter__(self) -> "Player":
         if self._kind.is_stored:
@@ -59,8 +59,8 @@ class Player:
         media = {"Content-Type": _PATCHES.get(step.verb, "application/json")}
         method, body = _METHODS.get(step.verb, "PATCH"), step.edited(body)
         if self._name != self._sample_name:
-            names = map(orjson.dumps, (self._sample_name, self._name))
-            body = orjson.loads(orjson.dumps(body).replace(*names))
+            sample, own = map(orjson.dumps, (self._sample_name, self._name))
+            body = orjson.loads(orjson.dumps(body).replace(sample, own))
         return self._seen(method, f"{path}?{urlencode(step.query)}", body, media)
 
     def get(self) -> Json:

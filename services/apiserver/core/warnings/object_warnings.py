@@ -69,9 +69,10 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     rule = None if key in _ON_CREATION else _RULES.get(key)
     if rule is None:
         return []
-    if key == ("apps", "daemonsets") and new["spec"]["template"] == old["spec"]["template"]:
+    after, before = trees.members(new, "spec"), trees.members(old, "spec")
+    if key == ("apps", "daemonsets") and after.get("template") == before.get("template"):
         rule = rollbacks.warnings
-    if rule is _csi_driver and new["spec"].get("tokenRequests") == old["spec"].get("tokenRequests"):
+    if rule is _csi_driver and after.get("tokenRequests") == before.get("tokenRequests"):
         return []
     generation = trees.at(new, "metadata.generation")
     is_same = generation == trees.at(old, "metadata.generation")
