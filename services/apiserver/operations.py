@@ -261,12 +261,11 @@ class Operations:
         type_ = scale.written_as(target.served, target.subresource).type
         decode_body = partial(decode, body, media_type, type_, options.validation)
         decoded = decode_body()
-        if needs_name:  # REST; over gRPC the reference's name is enough
-            meta.check_has_name(decoded.tree, target.name)
-            meta.match_request_name(decoded.tree["metadata"], target.name)
-            metadata, resource = decoded.tree["metadata"], target.served.resource
-            meta.match_request_namespace(metadata, resource, target.namespace)
         with warn_on_error(decoded.warnings):
+            if needs_name:  # REST; over gRPC the reference's name is enough
+                meta.check_has_name(decoded.tree, target.name)
+                meta.match_request_name(decoded.tree["metadata"], target.name)
+                _check_namespace(target, decoded.tree)
             written = await self._registry.update(
                 target.served,
                 target.namespace,
@@ -474,6 +473,6 @@ class Operations:
 
 
 def _check_namespace(target: Target, body: Json) -> None:
-    """Raise BadRequest if a Binding or an Eviction names another namespace."""
+    """Raise BadRequest if a request's body names another namespace."""
     metadata = dict(body.get("metadata") or {})
     meta.match_request_namespace(metadata, target.served.resource, target.namespace)

@@ -106,6 +106,8 @@ class Patch:
         decoded = normalised(
             patched, self._schema, validation, strict_errors, make_error, unchanged
         )
+        if is_strategic:  # Kubernetes sorts its unknown fields
+            decoded.warnings.sort(key=lambda text: text if text.startswith("unknown") else "")
         if keeps_entries:
             decoded.tree["metadata"]["managedFields"] = entries
         return decoded

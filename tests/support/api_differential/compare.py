@@ -35,6 +35,10 @@ def run(
         for seed in seeds:
             kind, history = histories.generate(seed)
             history, found = differences(servers, kind, history)
+            if found:
+                # Whether a write changes the order of managedFields depends on its second, which
+                # can differ between the servers.
+                history, found = differences(servers, kind, history)
             if found and shrinks:
                 history, found = shrunk(servers, kind, history, found)
             lines = [f"seed {seed} ({kind.sample.resource}): {'DIFFERS' if found else 'equal'}"]

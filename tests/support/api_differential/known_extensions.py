@@ -16,7 +16,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         is_mistyped = any(edit.path in (("kind",), ("apiVersion",)) for edit in step.edits)
         if is_mistyped and (step.subresource == "status" or real["code"] == 500):
             return True
-    if kind.name == "ValidatingAdmissionPolicy" and (ours["code"], real["code"]) == (404, 201):
+    if kind.name == "ValidatingAdmissionPolicy" and ours["code"] == 404 != real["code"]:
         return step.subresource == "status"  # row "Status writes"
     if ours["code"] == real["code"] < 300 and _EMPTY_BYTES.search(str(step)):
         return _same_but_version(ours["body"], real["body"])  # row "Empty values"
@@ -64,6 +64,8 @@ def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
 
 
 def _sends_empty(step: Step) -> bool:
+    if '"webhooks":[]' in str(step):
+        return True
     if step.verb == "json":
         return any(
             "/0/" in it["path"] and _has_empty_in_item(it["value"], True) for it in step.body

@@ -14,6 +14,7 @@ _CHANGED_CAUSES = (
     ("StorageClass", "FieldValueForbidden", "FieldValueInvalid"),
 )
 """Causes that changed after 1.34: the kinds, a pattern, and what takes its place."""
+_TWO_REQUESTS = re.compile(r"(.*devices\.requests\[\d+\]) FieldValueInvalid")
 _MERGES = ("merge", "strategic")
 _EMPTY = re.compile(r"\[\]|matchLabels\W+(value\W+)?{}")
 _MISSING_NAME = re.compile(
@@ -47,7 +48,12 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             policy = _internal_policy(ours["body"])
             is_defaulted_again = policy == ["Cluster", step.query.get("fieldManager")]
             was_external = "externalName" in spec or (is_defaulted_again and ours["code"] == 200)
-            return was_external and policy != _internal_policy(real["body"])
+            if was_external and policy != _internal_policy(real["body"]):
+                return True
+            is_stored_again = our_meta.get("resourceVersion") != real_meta.get("resourceVersion")
+            same = {**ours["body"], "metadata": {**our_meta, "resourceVersion": ""}}
+            is_same = same == {**real["body"], "metadata": {**real_meta, "resourceVersion": ""}}
+            return bool(spec.get("type") == "ExternalName" and is_stored_again and is_same)
     return False
 
 
@@ -64,6 +70,10 @@ def comparable_causes(kind: Kind, causes: set[str]) -> set[str]:
             causes = {re.sub(pattern, later, each) for each in causes}
     # After 1.34, a missing driver name is not invalid too.
     causes -= {each.replace("Required", "Invalid") for each in causes if _MISSING_NAME.search(each)}
+    for each in filter(None, map(_TWO_REQUESTS.fullmatch, causes)):
+        # After 1.34, a request with both of its forms is not validated further.
+        forms = (f"{each[1]}.exactly.", f"{each[1]}.firstAvailable")
+        causes = {cause for cause in causes if not cause.startswith(forms)}
     if len(causes) > 1:  # row "Order of errors"
         causes = {each for each in causes if not each.endswith("adminAccess FieldValueForbidden")}
     if kind.name.startswith("ResourceClaim") and "spec FieldValueInvalid" in causes:

@@ -63,6 +63,8 @@ def _causes(kind: Kind, found: list[Json]) -> list[Json]:
         cause["field"] = re.sub(
             r"(Statuses\[\d+\])\.resourceClaimName", r"\1.name", cause.get("field", "")
         )
+    for cause in found if kind.name == "StatefulSet" else ():  # Kubernetes iterates over a map
+        cause["field"] = re.sub(r"volumes\[\d+\]", "volumes[]", cause.get("field", ""))
     changed = {"reason": "FieldValueInvalid"}  # a Job's changed startTime was Required
     return [it | changed if "for unsuspended job" in it.get("message", "") else it for it in found]
 

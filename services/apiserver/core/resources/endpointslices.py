@@ -120,11 +120,11 @@ def _slice_ports(endpoint_slice: Json) -> Causes:
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
         seen.add(name)
-        yield from _protocols(path, port)
+        yield from checks.unset_or_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
+        yield from _app_protocol(path, port)
 
 
-def _protocols(path: str, port: Json) -> Causes:
-    yield from checks.required_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
+def _app_protocol(path: str, port: Json) -> Causes:
     if port.get("appProtocol") is not None:
         yield from checks.named(f"{path}.appProtocol", port["appProtocol"], names.qualified_name)
 
@@ -236,7 +236,9 @@ class Endpoints(Strategy):
                     name = port.get("name")
                     yield from checks.required_name(f"{item_path}.name", name, names.dns1123_label)
                 yield from checks.port(f"{item_path}.port", port.get("port") or 0)
-                yield from _protocols(item_path, port)
+                field = f"{item_path}.protocol"
+                yield from checks.required_one_of(field, port.get("protocol"), PROTOCOLS)
+                yield from _app_protocol(item_path, port)
 
 
 def _endpoints_address(path: str, address: Json) -> Causes:
