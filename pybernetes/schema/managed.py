@@ -178,7 +178,7 @@ class _Versions:
         before, after = self.in_version(old, version), self.in_version(new, version)
         if before is None or after is None:
             return None
-        type_, old, new = after[0], without_managers(before[1]), without_managers(after[1])
+        type_, old, new = after[0], self._compared(before[1]), self._compared(after[1])
         old = with_nulls(type_, old, is_stored=True) if old else old
         comparison = apply.compare(
             of_type(type_), old, with_nulls(type_, new) if adds_nulls else new
@@ -189,6 +189,11 @@ class _Versions:
             fieldsets.without(comparison.changed, self._ignored),
             fieldsets.without(comparison.removed, self._ignored),
         )
+
+    def _compared(self, obj: Json) -> Json:
+        """Return an object without what has no manager, such as the spec in a status update."""
+        members, ignored = without_managers(obj).items(), self._ignored
+        return {name: value for name, value in members if ignored.get(f"f:{name}") != LEAF}
 
 
 def _reconciled(versions: _Versions, live: Json, managers: Managers) -> Managers:

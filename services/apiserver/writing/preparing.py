@@ -154,9 +154,7 @@ class Preparer:
     def managers(
         self, served: ResourceType, old: Json | None, new: Json, manager: str, subresource: str
     ) -> list[Json]:
-        """Default an updated object in place, and return its managedFields."""
-        if subresource != "scale":
-            strategies.of(served).default(new)
+        """Return the managedFields of an updated object that has its defaults."""
         if old is None:
             return self.ownership.created(served, new, manager)
         return self.ownership.updated(served, old, new, manager, subresource)
@@ -175,12 +173,13 @@ class Preparer:
     ) -> Decision:
         """Decide on an update of `old` to `new`, which is modified in place.
 
-        `entries` are its managedFields if known, and `operation` is the one that they record.
+        If it is defaulted already, `entries` are its managedFields, which record `operation`.
         """
-        if entries is None:
-            entries = self.managers(served, old, new, options.manager, subresource)
         resource = served.resource
         strategy: Strategy = strategies.of(served)
+        if entries is None:
+            strategy.default(new)
+            entries = self.managers(served, old, new, options.manager, subresource)
         if old is None:
             return self._create_on_update(
                 served, strategy, namespace, name, new, options, subresource, entries
@@ -188,7 +187,6 @@ class Preparer:
         writer = Manager(options.manager, operation, resource.api_version, subresource)
         subresource = "" if subresource == "scale" else subresource
         meta.check_version_is_named(new, resource, strategy, name)
-        strategy.default(new)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
         context = Context(
             now=self._clock.now(),

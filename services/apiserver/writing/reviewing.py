@@ -54,11 +54,12 @@ class Review:
                 new = want(old)
                 metadata = trees.ensure(new, "metadata")
                 meta.match_request_namespace(metadata, attributes.resource, attributes.namespace)
-                if attributes.subresource != "scale":  # an apply is not defaulted yet
-                    strategies.of(self._served).default(new)
-                elif old is not None:
+                is_scale = attributes.subresource == "scale"
+                if is_scale and old is not None:
                     old = scale.view(old, self._served)
                 await stages.admit(dataclasses.replace(attributes, old=old, new=new))
+                if not is_scale:
+                    strategies.of(self._served).default(new)
                 self._admitted = new
 
         return mutate

@@ -81,6 +81,8 @@ class Update:
         if old is not None and change.is_patch:
             meta.check_has_name(new, attrs.name)
             meta.match_request_name(new["metadata"], attrs.name)
+        if not self._is_scale:
+            strategies.of(served).default(new)
         if change.applied is not None:
             self._entries = list(change.applied)
         else:

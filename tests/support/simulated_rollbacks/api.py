@@ -55,8 +55,9 @@ class WorkloadApi(Api):
             if is_first:
                 self._store.put(self.ref, self.defaulted(new, applier, entries))
             else:
-                options = Options(manager=applier)
-                self._replace(self._normalised(new), options, entries=entries, operation="Apply")
+                options, new = Options(manager=applier), self._normalised(new)
+                strategies.of(self._served).default(new)
+                self._replace(new, options, entries=entries, operation="Apply")
             return
         last, self._last_release = self._last_release, manifest
         if applier == "client-side":
