@@ -6,9 +6,9 @@ from typing import Final
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.machinery.resource import Json
 
-from ..backends.webhooks import responses
 from ..core import trees
 from ..core.webhooks import replies
+from ..wire.decode import parse_response
 
 TRIES: Final = 5
 BACKOFF_S: Final = 0.5
@@ -19,7 +19,7 @@ async def send_review(remote: Remote, url: str, review: Json, wait_s: float = BA
     """Send a review and return its status, retrying transient errors. Raises RemoteError."""
     raw = await _post(remote, url, review, wait_s)
     try:
-        return trees.members(replies.parse(responses.load(raw), review["kind"]), "status")
+        return trees.members(replies.parse(parse_response(raw), review["kind"]), "status")
     except ValueError as error:
         raise RemoteError(f"{url}: invalid response: {error}") from None
 

@@ -123,6 +123,15 @@ def parse(body: bytes, media_type: str = JSON_TYPE) -> Any:
     return value
 
 
+def parse_response(body: bytes) -> Any:
+    """Parse a webhook's response as YAML, unless it starts as a JSON object. Raises ValueError."""
+    if body.lstrip().startswith(b"{"):
+        return json_bodies.load(body.decode(errors="replace").encode())  # as Go does
+    value = yaml_values.load(body)
+    json_bodies.check(value, len(body))
+    return value
+
+
 def unsupported(readable: Iterable[str]) -> UnsupportedMediaType:
     """Return the error for an unsupported media type."""
     return UnsupportedMediaType(

@@ -5,17 +5,16 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/errors/errors.go
 """
 
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 import orjson
 
-from pybernetes.formats import yaml_values
 from pybernetes.formats.go_json import go_type, unmarshal
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 
 from ...core.webhooks.replies import STATUS
-from ...wire import json_bodies
+from ...wire.decode import parse_response
 
 TEXT_BYTES_MAX: Final = 2_048
 """Maximum bytes quoted from an error response that is not a Status."""
@@ -48,7 +47,7 @@ def read(status: int, content_type: str, body: bytes) -> Json:
         text = f"0-length response with status code: {status} and content type: {kind}"
         raise errors.Unavailable(text)
     try:
-        review = load(body)
+        review = parse_response(body)
     except ValueError as error:
         raise errors.Unavailable(f"{_UNREADABLE}: {error}") from None
     if not isinstance(review, dict):
@@ -56,15 +55,6 @@ def read(status: int, content_type: str, body: bytes) -> Json:
     if review.get("kind") == "Status" and review.get("status") != "Success":
         raise errors.from_status(_error_status(status, content_type, body))
     return review
-
-
-def load(body: bytes) -> Any:
-    """Parse a response as YAML, unless it starts as a JSON object. Raises ValueError."""
-    if body.lstrip().startswith(b"{"):
-        return json_bodies.load(body.decode(errors="replace").encode())  # as Go does
-    value = yaml_values.load(body)
-    json_bodies.check(value, len(body))
-    return value
 
 
 def _error_status(status: int, content_type: str, body: bytes) -> Json:
