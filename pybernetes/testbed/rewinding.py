@@ -21,7 +21,7 @@ from pybernetes.operations.backup import etcd, stores
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
-from pybernetes.services.apiserver.controllers.flow_control import MANAGER
+from pybernetes.services.apiserver.controllers.flow_control import MANAGER, STATUS_MANAGER
 
 CHANGES_MAX = 1_000
 """With more changed keys, a new cluster is about as cheap."""
@@ -35,7 +35,7 @@ UNSETTLED = (
     b"/registry/flowcontrol.apiserver.k8s.io/",
 )
 """The keys that services write even after the cluster has settled."""
-SERVICES = frozenset({"nodeagent", "simulated-nodes", MANAGER})
+SERVICES = frozenset({"nodeagent", "simulated-nodes", MANAGER, STATUS_MANAGER})
 """Their field managers."""
 _TIMES = re.compile(rb'"(lastHeartbeatTime|time)":"[^"]*"')
 CONTAINERS = (b"/registry/namespaces/", b"/registry/apiextensions.k8s.io/")
