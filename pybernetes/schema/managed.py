@@ -191,9 +191,11 @@ class _Versions:
         )
 
     def _compared(self, obj: Json) -> Json:
-        """Return an object without what has no manager, such as the spec in a status update."""
-        members, ignored = without_managers(obj).items(), self._ignored
-        return {name: value for name, value in members if ignored.get(f"f:{name}") != LEAF}
+        """Return an object without managedFields, and for speed without a spec that is ignored."""
+        obj = without_managers(obj)
+        if self._ignored.get("f:spec") != LEAF:
+            return obj
+        return {name: value for name, value in obj.items() if name != "spec"}
 
 
 def _reconciled(versions: _Versions, live: Json, managers: Managers) -> Managers:
