@@ -15,7 +15,7 @@ from . import apply, fieldsets
 from .apply import Differences
 from .entries import UPDATE, Manager, Managers, Owned, capped
 from .fieldsets import LEAF, Fields, Path
-from .nulls import with_nulls
+from .nulls import differing_with_nulls, with_nulls
 from .shapes import empty, of_type
 from .types import Type
 
@@ -178,24 +178,16 @@ class _Versions:
         before, after = self.in_version(old, version), self.in_version(new, version)
         if before is None or after is None:
             return None
-        type_, old, new = after[0], self._compared(before[1]), self._compared(after[1])
-        old = with_nulls(type_, old, is_stored=True) if old else old
-        comparison = apply.compare(
-            of_type(type_), old, with_nulls(type_, new) if adds_nulls else new
-        )
+        type_, old, new = after[0], without_managers(before[1]), without_managers(after[1])
+        if adds_nulls:
+            old, new = differing_with_nulls(type_, old, new)
+        comparison = apply.compare(of_type(type_), old, new)
         if not self._ignored:
             return comparison
         return Differences(
             fieldsets.without(comparison.changed, self._ignored),
             fieldsets.without(comparison.removed, self._ignored),
         )
-
-    def _compared(self, obj: Json) -> Json:
-        """Return an object without managedFields, and for speed without a spec that is ignored."""
-        obj = without_managers(obj)
-        if self._ignored.get("f:spec") != LEAF:
-            return obj
-        return {name: value for name, value in obj.items() if name != "spec"}
 
 
 def _reconciled(versions: _Versions, live: Json, managers: Managers) -> Managers:
