@@ -45,6 +45,13 @@ class Scheme:
                 self._by_plural[type_.group, type_.version, type_.kind.plural] = resource_type
                 self._by_kind[type_.group, type_.version, type_.short_name] = resource_type
 
+    def type_of(self, served: ResourceType, subresource: str) -> Type:
+        """The type of the objects of a resource, or of one of its subresources."""
+        part = served.subresources.get(subresource)
+        if part is None or not part.version or part.kind == served.resource.kind:
+            return served.type
+        return self._kinds[part.group, part.version, part.kind]
+
     def resources(self) -> Sequence[ResourceType]:
         """Every resource, group by group."""
         return tuple(self._by_plural.values())

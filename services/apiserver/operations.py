@@ -452,10 +452,7 @@ class Operations:
 
     def _kind_of(self, target: Target) -> Type:
         """Return the type of a subresource's request body."""
-        subresource = target.served.subresources[target.subresource]
-        type_ = self.resources.scheme.kind(subresource.group, subresource.version, subresource.kind)
-        assert type_ is not None
-        return type_
+        return self.resources.scheme.type_of(target.served, target.subresource)
 
     def _decode_subresource(
         self, target: Target, body: bytes, media_type: str, options: Options

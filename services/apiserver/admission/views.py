@@ -48,12 +48,7 @@ class Views:
 
     def type_of(self, resource: Resource, subresource: str) -> Type:
         """Return the schema of a request's objects."""
-        kind = self.kind_of(resource, subresource)
-        if kind.kind == resource.kind:
-            return self.served(resource).type
-        kind_type = self._resources.scheme.kind(kind.group, kind.version, kind.kind)
-        assert kind_type is not None
-        return kind_type
+        return self._resources.scheme.type_of(self.served(resource), subresource)
 
     def shown(
         self, obj: Json | None, subresource: str, resource: Resource, *, is_old: bool = False

@@ -89,12 +89,9 @@ class Renderer:
     def _with_nulls(self, raw: bytes) -> bytes:
         if self._form.media_type == PROTOBUF_TYPE:
             return raw
-        part = self._served.subresources.get(self._subresource)
-        if part is None or part.kind == self._served.resource.kind:
-            return rest_json(raw, self._served)
-        type_ = scheme.load().kind(part.group, part.version, part.kind)
-        assert type_ is not None
-        return nulls.in_json(type_, raw)
+        type_ = scheme.load().type_of(self._served, self._subresource)
+        is_own = type_ is self._served.type
+        return rest_json(raw, self._served) if is_own else nulls.in_json(type_, raw)
 
     async def many(self, list_result: Listed) -> Response:
         """Render a list, yielding to the event loop during a long one."""

@@ -188,10 +188,7 @@ def _of_kind(value: Json, type_: Type) -> Json:
     version = value.get("apiVersion") or expected
     kind = value.get("kind") or short
     value["apiVersion"], value["kind"] = version, kind
-    if (
-        version,
-        kind,
-    ) == _OLD_EVICTION and kind == short:  # still accepted, as clients have long sent it
+    if (version, kind) == _OLD_EVICTION and kind == short:  # clients have long sent it
         value["apiVersion"] = version = expected
     if version == expected and kind == short:
         return value

@@ -181,9 +181,11 @@ class Preparer:
             strategy.default(new)
             entries = self.managers(served, old, new, options.manager, subresource)
         if old is None:
-            return self._create_on_update(
-                served, strategy, namespace, name, new, options, subresource, entries
-            )
+            metadata = trees.ensure(new, "metadata")
+            metadata.pop("resourceVersion", None)
+            meta.match_request_name(metadata, name)
+            self.new(new, served, namespace, options, entries)
+            return Store(new)
         writer = Manager(options.manager, operation, resource.api_version, subresource)
         subresource = "" if subresource == "scale" else subresource
         meta.check_version_is_named(new, resource, strategy, name)
@@ -249,25 +251,6 @@ class Preparer:
     ) -> Revise | None:
         emulation = self._emulation
         return partial(emulation.causes, served, new, old, subresource) if emulation else None
-
-    def _create_on_update(
-        self,
-        served: ResourceType,
-        strategy: Strategy,
-        namespace: str,
-        name: str,
-        new: Json,
-        options: Options,
-        subresource: str,
-        entries: list[Json],
-    ) -> Decision:
-        metadata = trees.ensure(new, "metadata")
-        if subresource or not strategy.creates_on_update:
-            raise errors.not_found(served.resource, name)
-        metadata.pop("resourceVersion", None)
-        meta.match_request_name(metadata, name)
-        self.new(new, served, namespace, options, entries)
-        return Store(new)
 
 
 def _is_same(new: Json, old: Json) -> bool:
