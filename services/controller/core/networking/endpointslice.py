@@ -57,6 +57,8 @@ class Observed:
     """
     missing_nodes: Container[str] = ()
     """Nodes of the pods that no longer exist."""
+    was_automatic: bool = False
+    """Whether the Service had the topology mode annotation at the last reconcile."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -94,7 +96,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if ORPHAN not in service.metadata.finalizers:
         # those of an earlier Service with this name would not be deleted with this one
         yield from (Delete(each) for each in slices if not controls(service, each))
-    if hints.is_automatic(service):
+    if hints.is_automatic(service) or observed.was_automatic:
         for group, by_uid in desired.items():
             old = (each for part in existing.get(group, ()) for each in part.endpoints)
             yield from hints.report(service, group[0], old, by_uid.values(), observed.zone_shares)

@@ -1,7 +1,6 @@
 """Topology hints of endpoints, from `spec.trafficDistribution` or the topology mode annotation.
 
 Source: Kubernetes staging/src/k8s.io/endpointslice (trafficdist, topologycache).
-Differs: removing the annotation records no Event, because nothing remembers that it was there.
 """
 
 import math
@@ -83,9 +82,13 @@ def report(
     new: Iterable[Endpoint],
     shares: Mapping[str, float],
 ) -> Iterator[RecordEvent]:
-    """Record that the annotation has led to hints, or why it has not."""
+    """Record that the annotation has led to hints, why it has not, or that it was removed."""
     where = f", addressType: {family}"
-    if obstacle := _obstacle([each.zone or "" for each in new if each.conditions.ready], shares):
+    if not is_automatic(service):
+        if any(each.hints for each in old):
+            text = f"Topology Aware Hints has been disabled{where}"
+            yield RecordEvent(service, "Warning", "TopologyAwareHintsDisabled", text)
+    elif obstacle := _obstacle([each.zone or "" for each in new if each.conditions.ready], shares):
         yield RecordEvent(service, "Warning", "TopologyAwareHintsDisabled", obstacle + where)
     elif not any(each.hints for each in old):
         text = f"Topology Aware Hints has been enabled{where}"

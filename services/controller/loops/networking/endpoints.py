@@ -24,11 +24,15 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     caches = context.caches
     caches.services.add_index(AUTOMATIC, lambda each: ("",) if hints.is_automatic(each) else ())
     zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
+    automatic: set[Key] = set()
 
     async def observe(key: Key) -> endpointslice.Observed | None:
-        service = caches.services.get(*key)
+        service, was_automatic = caches.services.get(*key), key in automatic
+        automatic.discard(key)
         if service is None:
             return None
+        if hints.is_automatic(service):
+            automatic.add(key)
         candidates = _candidates(caches, service)
         zones: dict[str, str] = {}
         missing = set()
@@ -38,8 +42,10 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
             elif well_known.ZONE in node.metadata.labels:
                 zones[name] = node.metadata.labels[well_known.ZONE]
         slices = tuple(caches.slices.by_index("service", "/".join(key)))
-        shares = zone_shares() if hints.is_automatic(service) else {}
-        return endpointslice.Observed(service, candidates, slices, zones, shares, missing)
+        shares = zone_shares() if key in automatic else {}
+        return endpointslice.Observed(
+            service, candidates, slices, zones, shares, missing, was_automatic
+        )
 
     controller = context.controller(
         "endpoint-slice",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.api.core_v1 import Endpoints, Node, Pod, Service
+from pybernetes.api.core_v1 import Endpoints, Event, Node, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.api.networking_v1 import IPAddress, ServiceCIDR
 from pybernetes.machinery import well_known
@@ -53,6 +53,24 @@ def test_endpoints_follow_the_zone_of_their_node(start):
         status = ready(allocatable={"cpu": "1"})
         cluster.put(Node, "a", labels={well_known.ZONE: zone}, status=status)
         assert [each.zone for each in endpoints(cluster)] == [zone]
+
+
+def test_only_removing_the_topology_annotation_is_reported(start):
+    cluster = start("endpointslice")
+    for name in "ab":
+        status = ready(allocatable={"cpu": "1"})
+        cluster.put(Node, name, labels={well_known.ZONE: name}, status=status)
+        cluster.put(Pod, name, **pod())
+    spec = SPEC | {"selector": WEB}
+    cluster.put(Service, "field", spec=spec | {"trafficDistribution": "PreferSameZone"})
+    cluster.put(Service, "mode", annotations={well_known.TOPOLOGY_MODE: "Auto"}, spec=spec)
+    assert all(each.hints for each in endpoints(cluster))
+    for name in ("field", "mode"):
+        cluster.edit(Service, name, annotations=None, spec={"trafficDistribution": None})
+    assert [(each.involved_object.name, each.reason) for each in cluster.all(Event)] == [
+        ("mode", "TopologyAwareHintsEnabled"),
+        ("mode", "TopologyAwareHintsDisabled"),
+    ]
 
 
 def test_endpoints_are_mirrored_only_while_their_service_has_no_selector(start):
