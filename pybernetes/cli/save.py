@@ -30,7 +30,9 @@ def _save(arguments: argparse.Namespace) -> int:
         raise ClusterError(f"{arguments.file!r} is not the name of a file")
     target = destinations.destination(location, spec.data_dir)
     saving.check_replaceable(target, name)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so the partial file is removed
+    # SIGTERM must remove the partial file too, and asyncio cancels its task only on SIGINT.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     saved = saving.save_whole(spec, target, name, is_down=saving.is_down(spec))
     print(f"Saved {target.url(name)} ({saved.size_bytes / 1e6:.1f} MB).")
     if saved.paused:
