@@ -119,7 +119,7 @@ class Registry:
         if stages.mutating:
             entries = self._preparer.begin(new, served, namespace, options, entries)
             await stages.admit(attrs)
-        dropped += object_warnings.of_dropped(resource, new)
+        dropped += object_warnings.of_request(resource, new)
         for attempt in range(GENERATED_TRIES if generates else 1):
             if attempt:
                 trees.ensure(new, "metadata").pop("name")

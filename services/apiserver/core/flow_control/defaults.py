@@ -208,7 +208,8 @@ def reconciled(current: Json, default: Json) -> Json | None:
     else:
         auto_updates = trees.count(metadata, "generation") <= 1
     desired = "true" if auto_updates else "false"
-    is_changed = auto_updates and not _contains(current.get("spec"), default["spec"])
+    wanted = trees.without(default["spec"], "exempt")  # users may set these shares
+    is_changed = auto_updates and not _contains(current.get("spec"), wanted)
     if annotation == desired and not is_changed:
         return None
     annotations = {**trees.annotations_of(current), AUTO_UPDATE: desired}

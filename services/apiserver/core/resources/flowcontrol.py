@@ -12,6 +12,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import trees
+from ..flow_control.defaults import LEVELS, MANDATORY, SCHEMAS
 from ..resource import OBJECT_METADATA, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
@@ -98,6 +99,7 @@ class FlowSchemas(_Configuration):
             yield checks.required(field, "must reference a priority level")
         for path, rule in trees.indexed(spec, "rules", "spec."):
             yield from _rule(path, rule)
+        yield from _fixed_spec(obj, SCHEMAS)
 
 
 class PriorityLevels(_Configuration):
@@ -150,6 +152,16 @@ class PriorityLevels(_Configuration):
                 yield from _limited(limited)
         else:
             yield checks.not_supported("spec.type", type_ or "", ("Exempt", "Limited"))
+        yield from _fixed_spec(obj, LEVELS)
+
+
+def _fixed_spec(obj: Json, defaults: Iterable[Json]) -> Causes:
+    """Require the default spec in a mandatory object; only `spec.exempt` may differ."""
+    name, spec = trees.name_of(obj), trees.members(obj, "spec")
+    for default in defaults if name in MANDATORY else ():
+        is_fixed = trees.without(spec, _EXEMPT) == trees.without(default["spec"], _EXEMPT)
+        if trees.name_of(default) == name and not is_fixed:
+            yield checks.invalid("spec", spec, f"spec of '{name}' must equal the fixed value")
 
 
 def _conditions(obj: Json) -> Causes:

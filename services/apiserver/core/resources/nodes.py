@@ -3,6 +3,9 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+import orjson
+
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.machinery import conditions, names, quantity
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
@@ -13,8 +16,10 @@ from ..resource import Context, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
 from .requirements import validate_quantity
-from .scheduling import TAINT_EFFECTS
+from .scheduling import TAINT_EFFECTS, annotated_list
 
+_TAINTS = "scheduler.alpha.kubernetes.io/taints"
+_AVOIDED = "scheduler.alpha.kubernetes.io/preferAvoidPods"
 _ROLE_PREFIX = "node-role.kubernetes.io/"
 _ROLE_LABEL = "kubernetes.io/role"
 
@@ -102,21 +107,8 @@ class Nodes(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate taints (reported under `metadata`), resource quantities and pod CIDRs."""
-        seen: set[tuple[str, str]] = set()
-        for index, taint in enumerate(trees.items(obj, "spec.taints")):
-            path = f"metadata.taints[{index}]"
-            key, value, effect = (taint.get(part) or "" for part in ("key", "value", "effect"))
-            yield from checks.named(f"{path}.key", key, names.qualified_name)
-            if problems := names.label_value(value):
-                yield checks.invalid(f"{path}.value", value, ";".join(problems))
-            yield from checks.required_one_of(f"{path}.effect", effect, TAINT_EFFECTS)
-            if (key, effect) in seen:
-                details = {"Key": key, "Value": value, "Effect": effect}
-                details["TimeAdded"] = taint.get("timeAdded")
-                duplicate = checks.duplicate(path, details)
-                text = f"{duplicate.message}: taints must be unique by key and effect pair"
-                yield Cause(path, duplicate.reason, text)
-            seen.add((key, effect))
+        yield from _validate_annotations(trees.annotations_of(obj))
+        yield from _validate_taints(trees.items(obj, "spec.taints"), "metadata.taints")
         yield from _validate_resources(obj)
         swap = trees.at(obj, "status.nodeInfo.swap.capacity")
         yield from checks.positive("metadata.nodeSwapStatus.capacity", swap)
@@ -173,3 +165,35 @@ def _sync_pod_cidrs(spec: Json) -> None:
         spec["podCIDRs"] = [spec["podCIDR"]]  # older clients know only podCIDR, so it wins
     elif cidrs:
         spec["podCIDR"] = cidrs[0]
+
+
+def _validate_taints(taints: list[Json], field: str) -> Causes:
+    seen: set[tuple[str, str]] = set()
+    for index, taint in enumerate(taints):
+        path = f"{field}[{index}]"
+        key, value, effect = (taint.get(part) or "" for part in ("key", "value", "effect"))
+        yield from checks.named(f"{path}.key", key, names.qualified_name)
+        if problems := names.label_value(value):
+            yield checks.invalid(f"{path}.value", value, ";".join(problems))
+        yield from checks.required_one_of(f"{path}.effect", effect, TAINT_EFFECTS)
+        if (key, effect) in seen:
+            details = {"Key": key, "Value": value, "Effect": effect}
+            details["TimeAdded"] = taint.get("timeAdded")
+            duplicate = checks.duplicate(path, details)
+            text = f"{duplicate.message}: taints must be unique by key and effect pair"
+            yield Cause(path, duplicate.reason, text)
+        seen.add((key, effect))
+
+
+def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
+    """Validate two obsolete annotations. Differs: the entries of the second are not checked."""
+    field = "metadata.annotations"
+    try:
+        taints = annotated_list(annotations.get(_TAINTS, ""), "core.v1.NodeSpec", "taints")
+        yield from _validate_taints(taints, f"{field}.{_TAINTS}")
+    except ValueError as error:
+        yield checks.invalid(field, _TAINTS, str(error))
+    try:
+        unmarshal(orjson.loads(annotations.get(_AVOIDED) or "{}"), {})
+    except ValueError as error:
+        yield checks.invalid(f"{field}.AvoidPods", _AVOIDED, str(error))

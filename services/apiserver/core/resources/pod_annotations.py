@@ -1,7 +1,8 @@
-"""Validation of the well-known annotations of pods and pod templates.
+"""The well-known annotations of pods and pod templates.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodSpecificAnnotations,
-ValidatePodSpecificAnnotationUpdates, validateSeccompAnnotationsAndFields).
+ValidatePodSpecificAnnotationUpdates, validateSeccompAnnotationsAndFields) and
+pkg/registry/core/pod/strategy.go (applyAppArmorVersionSkew).
 """
 
 import re
@@ -13,18 +14,21 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
-from .security import CONTAINER_LISTS
+from .scheduling import annotated_list, validate_toleration
+from .security import CONTAINER_LISTS, validate_app_armor
 
 SECCOMP = "container.seccomp.security.alpha.kubernetes.io/"
 """The seccomp annotation prefix, followed by a container name."""
 APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
 """The AppArmor annotation prefix, followed by a container name."""
 
+_TOLERATIONS = "scheduler.alpha.kubernetes.io/tolerations"
 _COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")
 _COST_MAX = 2**31 - 1
 _LOCAL = "localhost/"
 _DEFAULTS = ("runtime/default", "docker/default")
 _UNCONFINED = "unconfined"
+_APP_ARMOR_TYPES = {"runtime/default": "RuntimeDefault", _UNCONFINED: "Unconfined"}
 
 
 def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str) -> Causes:
@@ -36,6 +40,12 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
         yield checks.invalid(
             f"{field}[{well_known.MIRROR_POD}]", annotations[well_known.MIRROR_POD], text
         )
+    if text := annotations.get(_TOLERATIONS, ""):
+        try:
+            for index, each in enumerate(annotated_list(text, "core.v1.PodSpec", "tolerations")):
+                yield from validate_toleration(each, f"{field}.{_TOLERATIONS}[{index}]")
+        except ValueError as error:
+            yield checks.invalid(field, _TOLERATIONS, str(error))
     cost = annotations.get(well_known.DELETION_COST, "0")
     if not _COST_FORM.fullmatch(cost) or not -_COST_MAX - 1 <= int(cost) <= _COST_MAX:
         yield checks.invalid(
@@ -59,6 +69,23 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
 def has_profiles(annotations: Mapping[str, str]) -> bool:
     """Return whether any annotation may name a seccomp or AppArmor profile."""
     return any(key.startswith((well_known.POD_SECCOMP, SECCOMP, APP_ARMOR)) for key in annotations)
+
+
+def app_armor_overrides(annotations: Mapping[str, str], spec: Json) -> Iterator[tuple[Json, Json]]:
+    """Yield each container that only an annotation gives its own AppArmor profile, with that.
+
+    The profile is empty if the annotation is invalid.
+    """
+    field = "securityContext.appArmorProfile"
+    for _, container in _containers(spec, "") if has_profiles(annotations) else ():
+        text = annotations.get(APP_ARMOR + trees.text(container, "name"))
+        if text is None or trees.at(container, field) is not None:
+            continue
+        profile = {"type": _APP_ARMOR_TYPES[text]} if text in _APP_ARMOR_TYPES else {}
+        if text.startswith(_LOCAL):
+            profile = {"type": "Localhost", "localhostProfile": text.removeprefix(_LOCAL)}
+        if profile != trees.at(spec, field):
+            yield container, {} if any(validate_app_armor(profile, "")) else profile
 
 
 def validate_annotations_match_fields(

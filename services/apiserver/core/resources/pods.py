@@ -14,16 +14,21 @@ from ..rules import checks
 from ..rules.checks import Causes
 from . import pod_columns, scheduling
 from .containers import validate_images
-from .pod_annotations import validate_annotations, validate_annotations_match_fields
+from .pod_annotations import (
+    app_armor_overrides,
+    validate_annotations,
+    validate_annotations_match_fields,
+)
+from .pod_status import validate_pod_status
 from .pod_subresources import (
     keep_all_but_ephemeral,
     keep_all_but_resources,
     validate_ephemeral_update,
     validate_resize,
 )
-from .pod_updates import validate_pod_status, validate_pod_update
+from .pod_updates import validate_pod_update
 from .podspec import containers, default_pod_spec, validate_pod_spec
-from .requirements import missing_pod_requests
+from .requirements import pod_resources
 from .volumes import validate_ephemeral_pvc_names
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
@@ -79,8 +84,8 @@ class Pods(Strategy):
                 for port in trees.items(container, "ports"):
                     if not port.get("hostPort") and port.get("containerPort"):
                         port["hostPort"] = port["containerPort"]
-        if missing := missing_pod_requests(spec):
-            trees.ensure(spec["resources"], "requests").update(missing)
+        if "resources" in spec:
+            spec["resources"] = pod_resources(spec)
         if status := obj.get("status"):
             _sync_ips(status)
 
@@ -97,6 +102,9 @@ class Pods(Strategy):
                 {**_GATED, "lastTransitionTime": timestamps.format(ctx.now)}
             ]
         scheduling.merge_label_keys(spec, trees.labels_of(obj), ctx.release)
+        for container, profile in app_armor_overrides(trees.annotations_of(obj), spec):
+            if profile and trees.text(spec, "os.name") != "windows":
+                trees.ensure(container, "securityContext")["appArmorProfile"] = profile
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset the fields that this endpoint may not change, and reapply admission's defaults."""
@@ -108,7 +116,7 @@ class Pods(Strategy):
         elif not ctx.subresource:
             spec, before = trees.ensure(new, "spec"), trees.members(old, "spec")
             _keep_priority(spec, before)
-            _keep_missing_requests(spec, before)
+            _keep_missing_defaults(spec, before)
             _drop_gated_sources(spec, before)
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource == "status":
@@ -251,12 +259,10 @@ def _check_pod_level_resize(pod: Json, release: Release) -> None:
         raise errors.invalid(PODS, trees.name_of(pod), [cause])
 
 
-def _keep_missing_requests(spec: Json, before: Json) -> None:
-    """Undo the default pod-level requests, so that a pod from an earlier release equals itself."""
-    if missing := missing_pod_requests(before):
-        requests = trees.members(before, "resources.requests") | missing
-        if spec.get("resources") == {**before["resources"], "requests": requests}:
-            spec["resources"] = before["resources"]
+def _keep_missing_defaults(spec: Json, before: Json) -> None:
+    """Undo the pod-level defaults, so that a pod from an earlier release equals itself."""
+    if "resources" in before and spec.get("resources") == pod_resources(before):
+        spec["resources"] = before["resources"]
 
 
 def _drop_gated_sources(spec: Json, before: Json) -> None:

@@ -4,6 +4,7 @@ Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequi
 validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.
 """
 
+from collections import ChainMap
 from collections.abc import Collection, Mapping
 from decimal import Decimal
 from typing import Any
@@ -45,25 +46,31 @@ def validate_resources(resources: Any, field: str, claims: Collection[str]) -> C
             yield from _validate_claims(resources, f"{field}.claims", claims)
 
 
-def missing_pod_requests(spec: Json) -> dict[str, str]:
-    """Return the default pod-level requests: the containers' total, else the pod's limit."""
-    limits = trees.members(spec, "resources.limits")
+def pod_resources(spec: Json) -> Any:
+    """Return the pod-level resources with their defaults."""
+    resources = spec.get("resources")
+    if not resources:
+        return resources
+    limits, requests = (trees.members(resources, kind) for kind in ("limits", "requests"))
+    totals = _totals(spec, "limits") if limits or requests else {}
+    huge = {name: totals[name] for name in totals.keys() - requests.keys() if _is_hugepages(name)}
+    limits = huge | limits
     if not limits:
-        return {}
+        return resources
     defaults = {
         name: limit for name, limit in limits.items() if name in _COMPUTE or _is_hugepages(name)
     }
-    for name, amount in _total(spec, "requests").items():
-        if name in _COMPUTE:
-            all_containers = (
-                *trees.items(spec, "containers"),
-                *trees.items(spec, "initContainers"),
-            )
-            requests = (
-                trees.members(each, "resources.requests").get(name) for each in all_containers
-            )
-            defaults[name] = quantity.format_like(amount, next(filter(None, requests), "0"))
-    return trees.without(defaults, *trees.members(spec, "resources.requests"))
+    defaults |= {name: sum_ for name, sum_ in _totals(spec, "requests").items() if name in _COMPUTE}
+    requests = defaults | requests
+    return {**resources, "limits": limits, **({"requests": requests} if requests else {})}
+
+
+def _totals(spec: Json, kind: str) -> dict[str, str]:
+    """Return `_total` as quantities, each in the notation of the first container that has it."""
+    containers = (*trees.items(spec, "containers"), *trees.items(spec, "initContainers"))
+    first = ChainMap(*(trees.members(each, f"resources.{kind}") for each in containers))
+    amounts = _total(spec, kind).items()
+    return {name: quantity.format_like(amount, first[name]) for name, amount in amounts}
 
 
 def validate_pod_resources(spec: Json, field: str) -> Causes:

@@ -8,9 +8,13 @@ validateTopologySpreadConstraints, ValidateTolerations) and pkg/registry/core/po
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+import orjson
+
 from pybernetes.machinery import names
 from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
+from pybernetes.schema import scheme
+from pybernetes.schema.normalise import normalise
 
 from .. import trees
 from ..rules import checks
@@ -89,6 +93,15 @@ def validate_topology_spread(spec: Json, field: str) -> Causes:
 def validate_tolerations(spec: Json, field: str) -> Causes:
     for path, toleration in trees.indexed(spec, "tolerations", f"{field}."):
         yield from validate_toleration(toleration, path)
+
+
+def annotated_list(text: str, spec_type: str, key: str) -> list[Json]:
+    """Parse an obsolete annotation that holds the list `key` of a spec. Raises ValueError."""
+    spec = {key: orjson.loads(text)} if text else {}
+    for problem in normalise(scheme.load().types[spec_type], spec):
+        if problem.code != "unknown":
+            raise ValueError(problem.message)
+    return trees.items(spec, key)
 
 
 def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:

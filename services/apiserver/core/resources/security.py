@@ -87,7 +87,7 @@ def validate_security(context: Any, field: str, *, host_users: bool) -> Causes:
         if "CAP_SYS_ADMIN" in trees.items(context, "capabilities.add"):
             yield checks.invalid(field, context, text + "`capabilities.Add` CAP_SYS_ADMIN")
     yield from validate_windows_options(context.get("windowsOptions"), f"{field}.windowsOptions")
-    yield from _validate_app_armor(context.get("appArmorProfile"), f"{field}.appArmorProfile")
+    yield from validate_app_armor(context.get("appArmorProfile"), f"{field}.appArmorProfile")
 
 
 def validate_pod_security(spec: Json, field: str) -> Causes:
@@ -106,7 +106,7 @@ def validate_pod_security(spec: Json, field: str) -> Causes:
     yield from _validate_choice(context, field, "fsGroupChangePolicy", ("Always", "OnRootMismatch"))
     yield from _validate_seccomp(context.get("seccompProfile"), f"{field}.seccompProfile")
     yield from validate_windows_options(context.get("windowsOptions"), f"{field}.windowsOptions")
-    yield from _validate_app_armor(context.get("appArmorProfile"), f"{field}.appArmorProfile")
+    yield from validate_app_armor(context.get("appArmorProfile"), f"{field}.appArmorProfile")
     yield from _validate_choice(context, field, "supplementalGroupsPolicy", ("Merge", "Strict"))
     yield from _validate_choice(context, field, "seLinuxChangePolicy", ("MountOption", "Recursive"))
 
@@ -204,7 +204,8 @@ def _validate_seccomp(profile: Any, field: str) -> Causes:
         yield from checks.descending_path(f"{field}.localhostProfile", path)
 
 
-def _validate_app_armor(profile: Any, field: str) -> Causes:
+def validate_app_armor(profile: Any, field: str) -> Causes:
+    """Validate an AppArmor profile, if there is one."""
     if not isinstance(profile, dict):
         return
     kind, name = profile.get("type") or "", profile.get("localhostProfile")

@@ -36,8 +36,15 @@ Warnings = Iterator[str]
 Rule = Callable[[Json], Warnings]
 
 
-def of_dropped(resource: Resource, obj: Json) -> list[str]:
-    """Return the warnings for what a create is about to drop. Differs: Kubernetes has none."""
+def of_request(resource: Resource, obj: Json) -> list[str]:
+    """Return the warnings for what a create is about to change.
+
+    Differs: Kubernetes has none for a dropped `dataSource`.
+    """
+    if (resource.group, resource.plural) == ("", "pods"):
+        spec = trees.members(obj, "spec")
+        annotations = {} if trees.text(spec, "os.name") == "windows" else trees.annotations_of(obj)
+        return list(pod_warnings.of_app_armor(annotations, spec))
     if (resource.group, resource.plural) != ("", "persistentvolumeclaims"):
         return []
     if not volumeclaims.is_dropped_source(trees.at(obj, "spec.dataSource")):
@@ -300,6 +307,19 @@ def _topologies(obj: Json) -> Warnings:
                 yield f"{path}.key: {text}"
 
 
+def _runtime_class(obj: Json) -> Warnings:
+    for label in trees.members(obj, "scheduling.nodeSelector"):
+        if text := pod_warnings.NODE_LABELS.get(label):
+            yield f"scheduling.nodeSelector: {text}"
+
+
+def _storage_capacity(obj: Json) -> Warnings:
+    yield from pod_warnings.of_node_term(trees.members(obj, "nodeTopology"), "nodeTopology")
+    for label in trees.members(obj, "nodeTopology.matchLabels"):
+        if text := pod_warnings.NODE_LABELS.get(label):
+            yield f"nodeTopology.matchLabels.{label}: {text}"
+
+
 def _quota(obj: Json) -> Warnings:
     hard = trees.members(obj, "spec.hard")
     for name in ("cpu", "memory", "storage", "ephemeral-storage"):
@@ -364,8 +384,10 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("discovery.k8s.io", "endpointslices"): _endpoint_slice,
     ("networking.k8s.io", "ingresses"): _ingress,
     ("networking.k8s.io", "networkpolicies"): _network_policy,
+    ("node.k8s.io", "runtimeclasses"): _runtime_class,
     ("resource.k8s.io", "resourceslices"): _resource_slice,
     ("storage.k8s.io", "csidrivers"): _csi_driver,
+    ("storage.k8s.io", "csistoragecapacities"): _storage_capacity,
     ("storage.k8s.io", "storageclasses"): _topologies,
 }
 _STATUS_ADDRESSES: Final = {

@@ -10,7 +10,7 @@ from pybernetes.machinery import names, quantity, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resources.pod_annotations import APP_ARMOR, SECCOMP, has_profiles
+from ..resources.pod_annotations import APP_ARMOR, SECCOMP, app_armor_overrides, has_profiles
 from ..resources.scheduling import PREFERRED, REQUIRED
 from ..resources.security import CONTAINER_LISTS
 from ..rules import ips
@@ -183,12 +183,15 @@ def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings
         name = container.get("name") or ""
         if SECCOMP + name in annotations and trees.at(container, seccomp) is None:
             yield f"{path}[{SECCOMP}{name}]: {non_functional}"
-        has_profile = any(
-            trees.at(at, "securityContext.appArmorProfile") for at in (spec, container)
-        )
-        if base and APP_ARMOR + name in annotations and not has_profile:
-            text = 'deprecated since v1.30; use the "appArmorProfile" field instead'
-            yield f"{path}[{APP_ARMOR}{name}]: {text}"
+    if base:  # by now, a pod has the fields
+        yield from of_app_armor(annotations, spec, base)
+
+
+def of_app_armor(annotations: Mapping[str, str], spec: Json, base: str = "") -> Warnings:
+    """Yield the warnings for AppArmor annotations that no field repeats."""
+    for container, _ in app_armor_overrides(annotations, spec):
+        path = f"{base}metadata.annotations[{APP_ARMOR}{container.get('name', '')}]"
+        yield f'{path}: deprecated since v1.30; use the "appArmorProfile" field instead'
 
 
 def _container(container: Json, path: str) -> Warnings:

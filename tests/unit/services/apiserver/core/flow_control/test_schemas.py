@@ -62,6 +62,8 @@ def test_mandatory_config_is_restored_and_suggested_config_is_editable() -> None
     catch_all, global_default = LEVELS[1], LEVELS[7]
     changed = {"type": "Limited", "limited": {"nominalConcurrencyShares": 1}}
     assert reconciled(catch_all, catch_all) is None
+    lending = {"type": "Exempt", "exempt": {"nominalConcurrencyShares": 7, "lendablePercent": 50}}
+    assert reconciled({**LEVELS[0], "spec": lending}, LEVELS[0]) is None
     result = reconciled({**catch_all, "spec": changed}, catch_all)
     assert result is not None
     assert result["spec"] == catch_all["spec"]

@@ -115,6 +115,33 @@ def test_well_known_pod_annotations_are_validated(
     assert actual == [f"metadata.annotations{each}" for each in messages]
 
 
+@pytest.mark.parametrize(
+    ("annotation", "profile"),
+    [
+        ("unconfined", {"type": "Unconfined"}),
+        ("localhost/strict", {"type": "Localhost", "localhostProfile": "strict"}),
+        ("runtime/default", None),  # as the pod's
+    ],
+)
+def test_app_armor_annotation_becomes_the_containers_field(
+    annotation: str, profile: Json | None
+) -> None:
+    metadata = {"annotations": {f"{APP_ARMOR}/{CONTAINER['name']}": annotation}}
+    spec = pod_template(securityContext={"appArmorProfile": {"type": "RuntimeDefault"}})["spec"]
+    (container,) = create("Pod", metadata=metadata, spec=spec)["spec"]["containers"]
+    assert container.get("securityContext", {}).get("appArmorProfile") == profile
+
+
+def test_pod_level_hugepages_default_to_the_containers_total() -> None:
+    resources = {"limits": {"cpu": "1", "hugepages-2Mi": "4Mi"}}
+    containers = [{**CONTAINER, "name": name, "resources": resources} for name in "ab"]
+    spec = {"containers": containers, "resources": {"requests": {"memory": "1Gi"}}}
+    assert create("Pod", spec=spec)["spec"]["resources"] == {
+        "limits": {"hugepages-2Mi": "8Mi"},
+        "requests": {"cpu": "2", "memory": "1Gi", "hugepages-2Mi": "8Mi"},
+    }
+
+
 def test_seccomp_annotation_and_field_must_match() -> None:
     context = {"seccompProfile": {"type": "Unconfined"}}
     metadata = {"annotations": {SECCOMP: "runtime/default"}}

@@ -255,10 +255,10 @@ def test_deprecated_pv_source_and_recycle_policy_get_warnings() -> None:
 def test_data_source_that_is_dropped_gives_a_warning() -> None:
     pvcs = resource({"apiVersion": "v1", "kind": "PersistentVolumeClaim"})
     source = {"kind": "VolumeSnapshot", "name": "a"}
-    (warning,) = object_warnings.of_dropped(pvcs, {"spec": {"dataSource": source}})
+    (warning,) = object_warnings.of_request(pvcs, {"spec": {"dataSource": source}})
     assert warning.startswith("spec.dataSource: ignored")
     source["apiGroup"] = "snapshot.storage.k8s.io"
-    assert object_warnings.of_dropped(pvcs, {"spec": {"dataSource": source}}) == []
+    assert object_warnings.of_request(pvcs, {"spec": {"dataSource": source}}) == []
 
 
 UPPER = "2001:DB8::1"
