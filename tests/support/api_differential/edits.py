@@ -45,6 +45,30 @@ _TEXTS = {
     r"type": ("a", "Ready", "object"),
 }
 """Plausible strings by field name, so that most edits are valid."""
+_RESOURCES = (*("cpu", "memory", "storage") * 2, "hugepages-2Mi", "example.com/a")
+_NODE_LABELS = dict.fromkeys(("beta.kubernetes.io/os", "node-role.kubernetes.io/master"), ("a",))
+_WELL_KNOWN: dict[str, dict[str, tuple[str, ...]]] = {
+    "annotations": {
+        "container.apparmor.security.beta.kubernetes.io/main": (
+            *("unconfined", "runtime/default", "localhost/a", "localhost/", ""),
+        ),
+        "container.seccomp.security.alpha.kubernetes.io/main": ("unconfined", "a"),
+        "seccomp.security.alpha.kubernetes.io/pod": ("runtime/default", "localhost/a"),
+        "scheduler.alpha.kubernetes.io/tolerations": ("[]", '[{"key":"a b"}]', "a"),
+        "scheduler.alpha.kubernetes.io/preferAvoidPods": ("{}", "a"),
+        "scheduler.alpha.kubernetes.io/taints": ("[]", '[{"key":"a"}]'),
+        "controller.kubernetes.io/pod-deletion-cost": ("1", "01"),
+        "kubernetes.io/config.mirror": ("a",),
+        "kubernetes.io/ingress.class": ("a",),
+        "kubernetes.io/enforce-mountable-secrets": ("true",),
+        "service.beta.kubernetes.io/load-balancer-source-ranges": ("10.8.0.0/24", "a"),
+        "service.kubernetes.io/topology-aware-hints": ("auto",),
+        "volume.beta.kubernetes.io/storage-class": ("a", "b"),
+    },
+    "matchLabels": _NODE_LABELS,
+    "nodeSelector": _NODE_LABELS,
+}
+"""Keys of maps that have a meaning for the API server, with values."""
 _NUMBERS = {r".*[nN]odePort": (30001, 30002), r".*[pP]ort": (80, 81)}
 _RARE = ("uid", "resourceVersion", "name", "namespace", "generateName", "managedFields", "selfLink")
 """Metadata that identifies the object, or whose generated values would only be noise."""
@@ -95,6 +119,9 @@ def edit_of(type_: Type, obj: Json, random: Random, below: str = "") -> Edit:
     """Return an edit, of the member `below` if the type has it."""
     fields = [each for each in type_.fields.values() if each.json not in ("apiVersion", "kind")]
     weights = [{"metadata": 1, "status": 1, "spec": 8}.get(each.json, 3) for each in fields]
+    if not below and "metadata" in type_.fields and random.random() < 0.04:
+        annotations = type_.fields["metadata"].type.fields["annotations"]  # type: ignore[union-attr]
+        return Edit(("metadata", "annotations"), _value(annotations, random, 2))
     field = type_.fields.get(below) or random.choices(fields, weights)[0]
     return _edit(field, obj.get(field.json), (field.json,), random)
 
@@ -137,7 +164,10 @@ def _zero(field: Field) -> Any:
 def _value(field: Field, random: Random, depth: int) -> Any:
     if field.map:
         is_quantity = field.type is not None and field.type.json == "quantity"
-        keys = ("cpu", "memory", "storage") if is_quantity else ("a", "app")
+        if not is_quantity and field.json in _WELL_KNOWN and random.random() < 0.6:
+            key, values = random.choice([*_WELL_KNOWN[field.json].items()])
+            return {key: random.choice(values)}
+        keys = _RESOURCES if is_quantity else ("a", "app")
         return {random.choice(keys): _one(field, random, depth)}
     return [_one(field, random, depth)] if field.repeated else _one(field, random, depth)
 

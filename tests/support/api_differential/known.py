@@ -6,6 +6,7 @@ from typing import Any
 from . import known_extensions, known_network_storage, known_workloads
 from .histories import Step
 from .kinds import Json, Kind
+from .masks import is_stored_again
 
 _OUR_WARNINGS = ("NetworkPolicies are not enforced", "SCTP", "spec.dataSource: ignored")
 """Row "Warnings"."""
@@ -27,6 +28,13 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return True
     if known_extensions.diverges(kind, step, ours, real):
         return True
+    if ".5+02:00" in str(step) and ours["code"] == real["code"] == 200:
+        # Row "Empty values": the fraction of a second seems to change a stored time.
+        entries = {"managedFields": real["body"]["metadata"].get("managedFields")}
+        if is_stored_again(
+            ours["body"] | {"metadata": ours["body"]["metadata"] | entries}, real["body"]
+        ):
+            return True
     # Row "Scale"
     entries = real["body"].get("metadata", {}).get("managedFields", [])
     managers = {

@@ -3,8 +3,10 @@
 import re
 from typing import Any
 
+from .edits import OLD_TIME, REMOVE, Edit
 from .histories import Step
 from .kinds import Json, Kind
+from .masks import is_stored_again
 
 _EMPTY_BYTES = re.compile(r'(caBundle|certificate)(=|":|","value":)""')
 """Kubernetes stores these unlike absent ones, so that later writes seem to change them."""
@@ -16,10 +18,15 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         is_mistyped = any(edit.path in (("kind",), ("apiVersion",)) for edit in step.edits)
         if is_mistyped and (step.subresource == "status" or real["code"] == 500):
             return True
+    if kind.name == "Widget" and step.verb == "replace":
+        if step.subresource == "scale" and Edit(("apiVersion",), REMOVE) in step.edits:
+            return bool(ours["code"] == real["code"] == 200)  # row "Scale"
+        if "kind: Invalid" in ours["body"].get("message", ""):  # row "Order of errors"
+            return "must be specified for an update" in real["body"].get("message", "")
     if kind.name == "ValidatingAdmissionPolicy" and ours["code"] == 404 != real["code"]:
         return step.subresource == "status"  # row "Status writes"
     if ours["code"] == real["code"] < 300 and _EMPTY_BYTES.search(str(step)):
-        return _same_but_version(ours["body"], real["body"])  # row "Empty values"
+        return is_stored_again(ours["body"], real["body"])  # row "Empty values"
     if real["code"] != 200:
         return False
     if kind.name == "CustomResourceDefinition" and step.subresource and _is_stuck(real["body"]):
@@ -27,7 +34,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     if kind.name == "HorizontalPodAutoscaler" and step.subresource and ours["code"] == 200:
         # Row "Defaults on reads": Kubernetes stores this zero only with the next write.
         has_zero = '"currentAverageValue":"0"' in str(ours["body"]["metadata"].get("annotations"))
-        if has_zero and ours != real and _same_but_version(ours["body"], real["body"]):
+        if has_zero and is_stored_again(ours["body"], real["body"]):
             return True
     if kind.name.endswith("WebhookConfiguration") and ours["code"] == 200 and _sends_empty(step):
         # Row "Empty values": it counts for the generation.
@@ -35,11 +42,6 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         if generations[1] == generations[0] + 1:
             return bool(ours["body"].get("webhooks") == real["body"].get("webhooks"))
     return ours["code"] == 200 and _has_taken_a_list(step, ours["body"], real["body"])
-
-
-def _same_but_version(ours: Json, real: Json) -> bool:
-    version = {"resourceVersion": real["metadata"].get("resourceVersion")}
-    return {**ours, "metadata": ours["metadata"] | version} == real
 
 
 def _is_stuck(crd: Json) -> bool:
@@ -54,13 +56,12 @@ def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
     if step.verb in ("apply", "delete") or {**ours, "metadata": 0} != {**real, "metadata": 0}:
         return False
     manager = step.query.get("fieldManager")
-    our_size, real_size = (
-        len(
-            str([it for it in obj["metadata"].get("managedFields", ()) if it["manager"] == manager])
-        )
+    our_entries, real_entries = (
+        str([it for it in obj["metadata"].get("managedFields", ()) if it["manager"] == manager])
         for obj in (ours, real)
     )
-    return _sends_empty(step) and our_size < real_size
+    is_renewed = our_entries != real_entries == our_entries.replace(OLD_TIME, "<now>Z")
+    return _sends_empty(step) and (is_renewed or len(our_entries) < len(real_entries))
 
 
 def _sends_empty(step: Step) -> bool:

@@ -5,6 +5,7 @@ import re
 from .edits import Edit
 from .histories import Step
 from .kinds import Json, Kind
+from .masks import is_stored_again
 
 _CHANGED_CAUSES = (
     ("ResourceClaim|ResourceSlice", r"\]\.(name|uid|deviceID)(?= FieldValueDuplicate)", "]"),
@@ -38,8 +39,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             return "0001-01-01" in str(step) and 'Timestamp: Invalid value: "": needs' in message
         case "PersistentVolumeClaim":  # row "Defaults on reads"
             is_first = our_meta.get("resourceVersion") == "<version 1>"
-            bumped = {**ours["body"], "metadata": {**our_meta, "resourceVersion": "<version 2>"}}
-            return bool(is_first and bumped == real["body"])
+            return is_first and is_stored_again(ours["body"], real["body"])
         case "ResourceSlice":  # after 1.34, no devices are not null, and so have no manager
             return spec.get("devices", ...) is None
         case "Service" if step.subresource and ours["code"] == 404:  # row "Status writes"
@@ -50,10 +50,8 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             was_external = "externalName" in spec or (is_defaulted_again and ours["code"] == 200)
             if was_external and policy != _internal_policy(real["body"]):
                 return True
-            is_stored_again = our_meta.get("resourceVersion") != real_meta.get("resourceVersion")
-            same = {**ours["body"], "metadata": {**our_meta, "resourceVersion": ""}}
-            is_same = same == {**real["body"], "metadata": {**real_meta, "resourceVersion": ""}}
-            return bool(spec.get("type") == "ExternalName" and is_stored_again and is_same)
+            is_external = spec.get("type") == "ExternalName"
+            return is_external and is_stored_again(ours["body"], real["body"])
     return False
 
 

@@ -5,8 +5,10 @@ from typing import Any
 
 from .histories import Step
 from .kinds import Json, Kind
+from .masks import is_stored_again
 
 _RESIZED = "only cpu and memory resources"
+_OTHER_RESOURCE = re.compile(r'"(example.com/a|hugepages-2Mi)"')
 _FRACTION = re.compile(r'emplate.*(Timestamp|Time)(=|":|","value":) ?"[^"]*\.5')
 _TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 
@@ -15,8 +17,19 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     """Whether a known difference leaves the servers with different objects."""
     if "Pod Overhead set without" in real["body"].get("message", ""):
         return '"overhead":{}' in str(step)  # row "Empty values"
-    if step.subresource == "resize" and ours["code"] != real["code"] and "claims" in str(step):
-        return _RESIZED in str((ours, real))  # row "Resize"
+    if step.subresource == "resize" and ours["code"] != real["code"]:
+        if "claims" in str(step):
+            return _RESIZED in str((ours, real))  # row "Resize"
+        # versions.md: up to 1.34, a container without limits or requests can get any
+        return (
+            real["code"] == 200
+            and bool(_OTHER_RESOURCE.search(str(step)))
+            and _RESIZED in str(ours)
+        )
+    if real["body"].get("spec", {}).get("resources") == {} and kind.name == "Pod":
+        classes = [it["body"].get("status", {}).get("qosClass") for it in (ours, real)]
+        if classes[0] != classes[1] == "BestEffort":
+            return True  # versions.md: up to 1.34
     if step.verb == "apply" and re.search(
         r"'f:volumes': {'k:[^']*': {'f:image': {'f:pull", str(ours)
     ):
@@ -28,14 +41,10 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:
         return False
     # Row "Defaults on reads": Kubernetes stores default labels with the next write.
-    our_version, real_version = (_version(it["body"]) for it in (ours, real))
     labels = real["body"]["metadata"].get("labels")
     template = real["body"].get("spec", {}).get("template", {})
     is_default = labels and labels == template.get("metadata", {}).get("labels")
-    if not is_default or real_version != our_version + 1:
-        return False
-    metadata = {**ours["body"]["metadata"], "resourceVersion": f"<version {real_version}>"}
-    return bool({**ours["body"], "metadata": metadata} == real["body"])
+    return bool(is_default) and is_stored_again(ours["body"], real["body"])
 
 
 def _sees_change(ours: Json, real: Json) -> bool:
@@ -45,10 +54,6 @@ def _sees_change(ours: Json, real: Json) -> bool:
         return bool(re.search(immutable, str(real))) and not re.search(immutable, str(ours))
     generations = [it.get("metadata", {}).get("generation", 0) for it in (ours, real)]
     return bool(generations[1] == generations[0] + 1)
-
-
-def _version(obj: Json) -> int:
-    return int(re.sub(r"\D", "", obj["metadata"].get("resourceVersion", "")) or 0)
 
 
 def _causes(kind: Kind, found: list[Json]) -> list[Json]:

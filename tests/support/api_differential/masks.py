@@ -58,6 +58,13 @@ class Masks:
         return f"<{what} {seen.setdefault(value, len(seen) + 1)}>"
 
 
+def is_stored_again(ours: dict[str, Any], real: dict[str, Any]) -> bool:
+    """Whether two masked objects differ only in that Kubernetes has stored a newer version."""
+    version = re.sub(r"\D", "", ours.get("metadata", {}).get("resourceVersion", "")) or 0
+    newer = {"resourceVersion": f"<version {int(version) + 1}>"}
+    return {**ours, "metadata": ours.get("metadata", {}) | newer} == real
+
+
 def _order(entry: dict[str, Any], recent: re.Pattern[str] | None = None) -> list[str]:
     """The order of managedFields. It depends on the second in which each request arrived."""
     keys = ("operation", "time", "manager", "apiVersion", "subresource")

@@ -1,9 +1,23 @@
 """Races within Kubernetes that no settling avoids, and whose rarer outcome is ours."""
 
+from dataclasses import replace
+
 from .steps import Step
 
 
 def without_races(history: list[Step]) -> list[Step]:
+    """Return a history whose outcome is the same however Kubernetes' races end."""
+    return _without_cycle_race([*map(_orphaning_first, history, [*history[1:], None])])
+
+
+def _orphaning_first(step: Step, following: Step | None) -> Step:
+    """Let an orphaning finish before another delete removes its finalizer."""
+    is_orphaning = step.verb == "delete" and step.body == {"propagationPolicy": "Orphan"}
+    is_repeated = following and (following.verb, following.kind) == ("delete", step.kind)
+    return replace(step, settles=True) if is_orphaning and is_repeated else step
+
+
+def _without_cycle_race(history: list[Step]) -> list[Step]:
     """Leave out finalizers if a history deletes a cycle of owners in the foreground.
 
     The garbage collector unblocks a reference of the cycle, so its own deletion of that dependent
