@@ -26,6 +26,7 @@ from tests.support.machines.clusters import (
 from tests.support.machines.endpoints import Endpoint
 from tests.support.paths import ROOT
 from tests.support.rootless_user import rootless_user
+from tests.support.sample_kinds import sample_kinds
 from tests.support.volume_snapshots import claim, crds, snapshot
 from tests.support.waiting import until
 
@@ -344,6 +345,36 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, relea
             run("up", "--from", saved)
             assert_is_whole("copied")
             run("down", "--purge")
+
+
+def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
+    def versions():
+        """Return every resourceVersion, once the controllers and the scheduler have caught up."""
+        deploy(machine, "probe", IMAGE, "")
+        machine.kubectl("delete", "deployment/probe", "--cascade=foreground")
+        names = ",".join({each.plural for each in kinds})
+        return {
+            (each["kind"], meta.get("namespace"), meta["name"]): meta["resourceVersion"]
+            for each in machine.kubectl_json("get", names, "-A")["items"]
+            for meta in [each["metadata"]]
+        }
+
+    # These change by themselves, or need a server. A restart deletes Endpoints without a Service.
+    others = ("events", "leases", "nodes", "apiservices", "endpoints")
+    machine, samples = lab.add("one"), sample_kinds(ROOT / "tests/conformance/kinds.yaml")
+    kinds = [each for each in samples if each.plural not in others]
+    machine.pybernetes("up", "--runtime=fake", bin=install(SIXTH))
+    namespaces = [f"n{number}" for number in range(len(kinds))]
+    objects = [
+        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": n}} for n in namespaces
+    ]
+    create(machine, yaml.safe_dump_all(objects))
+    for namespace, kind in zip(namespaces, kinds, strict=True):
+        text = json.dumps(kind.make(1, namespace)).replace("*/1 * * * *", "0 0 29 2 *")
+        machine.kubectl("create", "--raw", kind.collection(namespace), "-f", "-", stdin=text)
+    before = versions()
+    assert "The package has changed" in machine.pybernetes("up")
+    assert versions() == before
 
 
 def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, install):
