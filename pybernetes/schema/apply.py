@@ -20,6 +20,7 @@ from .fieldsets import (
     sorted_steps,
     with_sorted_steps,
 )
+from .nulls import own_nulls
 from .shapes import ATOMIC, Shape, members, resolved, steps
 
 _MISSING: Final = object()
@@ -64,17 +65,21 @@ class Differences:
     removed: Fields
 
 
-def compare(shape: Shape, old: Any, new: Any) -> Differences:
+def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differences:
     """Return the fields in which two values of a granular (non-atomic) shape differ.
 
     Equal subtrees, which are most of an object, are skipped. So an item without keys, or a non-list
-    where a list belongs, raises ValueError only if it changed.
+    where a list belongs, raises ValueError only if it changed. With `nulls`, the others are
+    compared as if they had Go's nulls.
     """
     changed: Fields = {}
     removed: Fields = {}
     items, children = shape.items, shape.children
     before = _indexed(shape, old) if items else members(old)
     after = _indexed(shape, new) if items else members(new)
+    if nulls and shape.type and (unset := own_nulls(shape.type)):
+        before = before if old is None else unset | before
+        after = after if new is None else unset | after
     names = {**before, **after}
     for name in sorted_steps(names) if items else sorted(names):
         old_value, new_value = before.get(name, _MISSING), after.get(name, _MISSING)
@@ -83,22 +88,22 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
         step, below = (name, items) if items else children.get(name) or shape.child(name)
         if items and _Duplicates in (type(old_value), type(new_value)):
             if old_value is not _MISSING and type(old_value) is not type(new_value):
-                removed[step] = _all_fields(below, old_value)
+                removed[step] = _all_fields(below, old_value, nulls)
             if new_value is not _MISSING:
-                changed[step] = _all_fields(below, new_value)
+                changed[step] = _all_fields(below, new_value, nulls)
             continue
         if old_value is _MISSING:
-            changed[step] = _all_fields(below, new_value)
+            changed[step] = _all_fields(below, new_value, nulls)
             continue
         if new_value is _MISSING:
-            removed[step] = _all_fields(below, old_value)
+            removed[step] = _all_fields(below, old_value, nulls)
             continue
         if below.is_open:
             below = resolved(below, old_value, new_value)
         if below is ATOMIC or (_is_empty(old_value) and _is_empty(new_value)):
             changed[step] = LEAF
             continue
-        inner = compare(below, old_value, new_value)
+        inner = compare(below, old_value, new_value, nulls=nulls)
         if inner.changed:
             changed[step] = inner.changed
         if inner.removed:
@@ -106,17 +111,19 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
     return Differences(changed, removed)
 
 
-def _all_fields(shape: Shape, value: Any) -> Fields:
+def _all_fields(shape: Shape, value: Any, nulls: bool) -> Fields:
     """Return the field set of an added or removed value, including the value itself."""
     if shape.is_open:
         shape = resolved(shape, value)
+    if nulls and shape.type and value.__class__ is dict:
+        value = own_nulls(shape.type) | value
     if shape is ATOMIC or not value or type(value) is _Duplicates:
         return LEAF
     result: Fields = {SELF: LEAF}
     if shape.items is not None:
         items = _indexed(shape, value)
         for step in sorted_steps(items):
-            result[step] = _all_fields(shape.items, items[step])
+            result[step] = _all_fields(shape.items, items[step], nulls)
     elif shape.members is ATOMIC:
         for name in sorted(members(value)):
             result[f"f:{name}"] = LEAF
@@ -124,7 +131,7 @@ def _all_fields(shape: Shape, value: Any) -> Fields:
         children = shape.children
         for name in sorted(members(value)):
             step, below = children.get(name) or shape.child(name)
-            result[step] = LEAF if below is ATOMIC else _all_fields(below, value[name])
+            result[step] = LEAF if below is ATOMIC else _all_fields(below, value[name], nulls)
     return result
 
 

@@ -7,6 +7,8 @@ structured-merge-diff merge/update.go.
 from collections.abc import Callable
 from typing import Final
 
+import orjson
+
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
@@ -15,7 +17,7 @@ from . import apply, fieldsets
 from .apply import Differences
 from .entries import UPDATE, Manager, Managers, Owned, capped
 from .fieldsets import LEAF, Fields, Path
-from .nulls import differing_with_nulls, with_nulls
+from .nulls import has_nulls, with_nulls
 from .shapes import empty, of_type
 from .types import Type
 
@@ -179,9 +181,13 @@ class _Versions:
         if before is None or after is None:
             return None
         type_, old, new = after[0], without_managers(before[1]), without_managers(after[1])
-        if adds_nulls:
-            old, new = differing_with_nulls(type_, old, new)
-        comparison = apply.compare(of_type(type_), old, new)
+        if self._ignored.get("f:spec") == LEAF and "spec" in old:  # for speed
+            new = {**new, "spec": old["spec"]}
+        nulls = adds_nulls and has_nulls(type_)
+        if nulls and (not old or b":[]" in orjson.dumps((old, new))):  # stored, that list is null
+            old = with_nulls(type_, old, is_stored=True) if old else old
+            new, nulls = with_nulls(type_, new), False
+        comparison = apply.compare(of_type(type_), old, new, nulls=nulls)
         if not self._ignored:
             return comparison
         return Differences(

@@ -11,7 +11,6 @@ from typing import Any, Final
 import msgspec
 import orjson
 
-from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 
 from .types import Field, Type
@@ -32,23 +31,10 @@ def with_nulls(type_: Type, tree: Any, *, is_stored: bool = False) -> Any:
     return _filled(type_, tree, is_stored)
 
 
-def differing_with_nulls(type_: Type, stored: Json, new: Json) -> tuple[Json, Json]:
-    """Return `with_nulls` of two objects for a comparison, without the members that are equal."""
-    if not stored or not has_nulls(type_):
-        return stored, with_nulls(type_, new)
-    if b":[]" not in orjson.dumps(new):  # an empty list is null only in the stored one
-        stored, new = _differing(stored, new)
-    return _filled(type_, stored, True), _filled(type_, new, False)
-
-
-def _differing(old: Json, new: Json) -> tuple[Json, Json]:
-    old, new = old.copy(), new.copy()
-    for name in old.keys() & new.keys():
-        if equal(old[name], new[name]):
-            del old[name], new[name]
-        elif name == "status":
-            old[name], new[name] = _differing(old[name], new[name])
-    return old, new
+@cache
+def own_nulls(type_: Type) -> dict[str, None]:
+    """Return the members that are null in an empty value of a type. Must not be modified."""
+    return dict.fromkeys(_paths(type_)[0])
 
 
 def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:

@@ -240,8 +240,7 @@ class Operations:
         except Invalid:
             self._templates.forget(request_body)
             raise
-        if decoded.warnings:
-            written = replace(written, warnings=[*decoded.warnings, *written.warnings])
+        written = _warned(written, decoded)
         if key is not None:
             self._templates.keep(key, written)
         return written
@@ -275,7 +274,7 @@ class Operations:
                 subresource=target.subresource,
                 reread=lambda: decode_body().tree,
             )
-        return replace(written, warnings=[*decoded.warnings, *written.warnings])
+        return _warned(written, decoded)
 
     async def patch(self, target: Target, request: PatchRequest, options: Options) -> Written:
         """Patch an object, or a subresource of it."""
@@ -318,7 +317,7 @@ class Operations:
                 options,
                 subresource=target.subresource,
             )
-        return replace(written, warnings=[*decoded.warnings, *written.warnings])
+        return _warned(written, decoded)
 
     async def delete(
         self,
@@ -467,6 +466,13 @@ class Operations:
             selectors.fields,
             target.name,
         )
+
+
+def _warned(written: Written, decoded: Decoded) -> Written:
+    """Add the warnings about a request's body."""
+    if not decoded.warnings:
+        return written
+    return replace(written, warnings=[*decoded.warnings, *written.warnings])
 
 
 def _check_namespace(target: Target, body: Json) -> None:

@@ -128,6 +128,10 @@ class Strategy:
     def default(self, obj: Json) -> None:
         """Fill in, in place, the defaults that depend on other fields."""
 
+    def default_update(self, new: Json, old: Json, *, keeps_spec: bool = False) -> None:
+        """Like `default`, but it may skip a spec that equals that of `old`, or is not read."""
+        self.default(new)
+
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Clear the fields that clients may not set, and set the server-owned ones."""
         if self.has_status:

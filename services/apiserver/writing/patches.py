@@ -115,7 +115,7 @@ class Patch:
     def _merged(self, tree: Json) -> Any:
         """Return the patched tree, which shares its unchanged parts with `tree`."""
         # A stored empty list is null, or else a merge would seem to send it.
-        if self._type is PatchType.JSON or b":[]" in orjson.dumps(tree):
+        if self._type is PatchType.JSON or b":[]" in orjson.dumps(without_managers(tree)):
             tree = with_nulls(self._schema, tree, is_stored=True)
         match self._type:
             case PatchType.JSON:

@@ -36,12 +36,13 @@ class Review:
         self._attributes = attributes
         self._stages = chain.of(attributes.verb, resource, attributes.subresource)
         self._creating = chain.of("create", resource) if may_create else _NO_PLUGINS
+        self.has_mutation = bool(self._stages.mutating or self._creating.mutating)
         self._admitted: Json | None = None
         self._decided: Attributes | None = None
 
     def mutation(self, want: Want) -> Callable[[Json | None], Awaitable[None]] | None:
         """Return the mutation step to await before each decision; None without mutating plugins."""
-        if not self._stages.mutating and not self._creating.mutating:
+        if not self.has_mutation:
             return None
 
         async def mutate(stored: Json | None) -> None:
@@ -59,7 +60,7 @@ class Review:
                     old = scale.view(old, self._served)
                 await stages.admit(dataclasses.replace(attributes, old=old, new=new))
                 if not is_scale:
-                    strategies.of(self._served).default(new)
+                    strategies.of(self._served).default_update(new, old or {})
                 self._admitted = new
 
         return mutate

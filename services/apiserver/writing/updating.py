@@ -82,7 +82,8 @@ class Update:
             meta.check_has_name(new, attrs.name)
             meta.match_request_name(new["metadata"], attrs.name)
         if not self._is_scale:
-            strategies.of(served).default(new)
+            keeps_spec = attrs.subresource == "status" and not self._review.has_mutation
+            strategies.of(served).default_update(new, old or {}, keeps_spec=keeps_spec)
         if change.applied is not None:
             self._entries = list(change.applied)
         else:

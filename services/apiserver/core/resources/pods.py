@@ -89,6 +89,12 @@ class Pods(Strategy):
         if status := obj.get("status"):
             _sync_ips(status)
 
+    def default_update(self, new: Json, old: Json, *, keeps_spec: bool = False) -> None:
+        if not keeps_spec and new.get("spec", {}) != old.get("spec"):
+            self.default(new)
+        elif status := new.get("status"):
+            _sync_ips(status)
+
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Pending and compute the QoS class."""
         trees.ensure(obj, "metadata")["generation"] = 1
