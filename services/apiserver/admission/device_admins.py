@@ -56,7 +56,7 @@ def _admin_access_paths(attributes: Attributes) -> Iterator[str]:
             results = trees.indexed(attributes.new, "status.allocation.devices.results")
             yield from (field_path for field_path, result in results if result.get("adminAccess"))
         return
-    path = f"{SPECS[attributes.resource.plural]}.devices.requests"
-    for field_path, request in trees.indexed(attributes.new, path):
+    spec = trees.at(attributes.new, SPECS[attributes.resource.plural])
+    for field_path, request in trees.indexed(spec, "devices.requests", "spec."):  # for both kinds
         if trees.at(request, "exactly.adminAccess"):
             yield field_path

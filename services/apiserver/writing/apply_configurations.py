@@ -62,7 +62,6 @@ def _read(body: bytes) -> Json:
 def check_creatable(served: ResourceType, new: Json, name: str) -> None:
     """Raise BadRequest or Conflict if an apply cannot create the object."""
     metadata = trees.ensure(new, "metadata")
-    metadata.pop("resourceVersion", None)
     if uid := metadata.get("uid"):
         reason = f"the provided object specified uid {uid}, and no existing object was found"
         raise errors.conflict(served.resource, name, f"uid mismatch: {reason}")

@@ -256,6 +256,8 @@ class Registry:
                     raise
             new = merged({}).tree
             check_creatable(served, new, name)
+            if not options.dry_run:  # as in Kubernetes, a dry run returns the one that it got
+                new["metadata"].pop("resourceVersion", None)
             try:
                 return await self.create(served, namespace, new, options, entries=list(entries))
             except AlreadyExists:  # created concurrently: retry as an update

@@ -386,6 +386,6 @@ def _stored_versions(obj: Json) -> Causes:
         if name not in stored_versions:
             yield checks.invalid(field, stored_versions, f"must have the storage version {name}")
     version_names = {version_spec.get("name") for version_spec in trees.items(obj, "spec.versions")}
-    for index, name in enumerate(stored_versions):
+    for name, index in {name: index for index, name in enumerate(stored_versions)}.items():
         if name not in version_names:
             yield checks.invalid(f"{field}[{index}]", name, _MISSING.format(name))

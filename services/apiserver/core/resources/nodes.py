@@ -123,6 +123,8 @@ class Nodes(Strategy):
         """Forbid changing podCIDRs and providerID once they are set; validate status updates."""
         if subresource == "status":
             yield from _validate_resources(new)
+            annotations = trees.annotations_of(new), trees.annotations_of(old)
+            yield from checks.introduced(_validate_annotations, *annotations)
         addresses = trees.items(new, "status.addresses")
         for index, address in enumerate(addresses):
             if address in addresses[:index]:

@@ -100,12 +100,13 @@ def decide(
         metadata.pop("finalizers", None)
     if is_terminating:
         grace_s = options["gracePeriodSeconds"] if left_s else 0
+    if is_first_of_namespace:  # no grace period or new generation: it waits for its controller
+        metadata["deletionTimestamp"] = timestamps.format(now)
+        strategy.mark_deleted(marked)
+        return Mark(marked)
     _mark(metadata, grace_s, now)
     if not is_terminating:
         strategy.mark_deleted(marked)
-    if is_first_of_namespace:
-        del metadata["deletionGracePeriodSeconds"]  # it waits for its controller, not for a period
-        return Mark(marked)
     if is_removable(marked, strategy) and not (strategy.has_grace_period and left_s != 0):
         return Remove(obj)
     return Keep() if marked == obj else Mark(marked)
