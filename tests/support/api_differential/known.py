@@ -1,6 +1,7 @@
 """What the comparison leaves out, and why. docs/differences.md has the rows that are named here."""
 
 import json
+import re
 from typing import Any
 
 from . import known_extensions, known_network_storage, known_workloads
@@ -8,6 +9,7 @@ from .histories import Step
 from .kinds import Json, Kind
 from .masks import is_stored_again
 
+_KEYLESS = re.compile(r"(\[|, ){}")
 _OUR_WARNINGS = ("NetworkPolicies are not enforced", "SCTP", "spec.dataSource: ignored")
 """Row "Warnings"."""
 
@@ -35,6 +37,12 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             ours["body"] | {"metadata": ours["body"]["metadata"] | entries}, real["body"]
         ):
             return True
+    for key in re.findall(r"(\w+): Forbidden: cannot be set", real["body"].get("message", "")):
+        if re.search(rf'{key}(=|":|","value":)\[]', str(step)):
+            return True  # the same row: in the metadata of a template
+    has_managers = ["managedFields" in it["body"].get("metadata", {}) for it in (ours, real)]
+    if has_managers == [True, False] and real["code"] == 200 and _KEYLESS.search(str(real)):
+        return True  # the same row
     # Row "Scale"
     entries = real["body"].get("metadata", {}).get("managedFields", [])
     managers = {

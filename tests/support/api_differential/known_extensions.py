@@ -9,7 +9,8 @@ from .kinds import Json, Kind
 from .masks import is_stored_again
 
 _EMPTY_BYTES = re.compile(r'(caBundle|certificate)(=|":|","value":)""')
-"""Kubernetes stores these unlike absent ones, so that later writes seem to change them."""
+_NULL = re.compile(r'"metadata":{[^{}]*:null')
+"""Kubernetes stores both unlike absent ones, so that later writes seem to change them."""
 
 
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
@@ -18,15 +19,18 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         is_mistyped = any(edit.path in (("kind",), ("apiVersion",)) for edit in step.edits)
         if is_mistyped and (step.subresource == "status" or real["code"] == 500):
             return True
-    if kind.name == "Widget" and step.verb == "replace":
-        if step.subresource == "scale" and Edit(("apiVersion",), REMOVE) in step.edits:
-            return bool(ours["code"] == real["code"] == 200)  # row "Scale"
-        if "kind: Invalid" in ours["body"].get("message", ""):  # row "Order of errors"
-            return "must be specified for an update" in real["body"].get("message", "")
+    if kind.name == "Widget" and real["code"] >= 400 and "kind: Invalid" in str(ours):
+        return bool(ours["body"].get("details") != real["body"].get("details"))  # "Order of errors"
+    if kind.name == "Widget" and step.verb in ("replace", "update") and step.subresource == "scale":
+        is_written = ours["code"] == real["code"] == 200
+        if is_written and Edit(("apiVersion",), REMOVE) in step.edits:
+            return True  # row "Scale"
     if kind.name == "ValidatingAdmissionPolicy" and ours["code"] == 404 != real["code"]:
         return step.subresource == "status"  # row "Status writes"
-    if ours["code"] == real["code"] < 300 and _EMPTY_BYTES.search(str(step)):
-        return is_stored_again(ours["body"], real["body"])  # row "Empty values"
+    is_applied_null = kind.name == "Widget" and step.verb == "apply" and _NULL.search(str(step))
+    is_same = ours == real or is_stored_again(ours["body"], real["body"])
+    if is_same and real["code"] < 300 and (is_applied_null or _EMPTY_BYTES.search(str(step))):
+        return True  # row "Empty values"
     if real["code"] != 200:
         return False
     if kind.name == "CustomResourceDefinition" and step.subresource and _is_stuck(real["body"]):
@@ -65,7 +69,7 @@ def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
 
 
 def _sends_empty(step: Step) -> bool:
-    if '"webhooks":[]' in str(step):
+    if re.search(r'webhooks(=|":|","value":)\[]', str(step)) or _EMPTY_BYTES.search(str(step)):
         return True
     if step.verb == "json":
         return any(

@@ -34,6 +34,8 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         r"'f:volumes': {'k:[^']*': {'f:image': {'f:pull", str(ours)
     ):
         return True  # all that is left of a default pullPolicy; see `_without_image_defaults`
+    if kind.name == "CronJob" and step.subresource and (ours["code"], real["code"]) == (422, 200):
+        return "standard finalizer name" in str(ours)  # row "Status writes"
     if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 404):
         return True  # row "Order of errors": both delete the pod
     if _FRACTION.search(str(step)) and _sees_change(ours["body"], real["body"]):

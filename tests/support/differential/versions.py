@@ -37,7 +37,8 @@ def versions(draw: "Draw") -> "Theme":
         *[lambda: draw.delete(kind, "a"), hpa] * 2,
         lambda: draw.one(owner, draw.delete("ConfigMap", "owner")),
         lambda: create(kind, draw.one("a", "b")),
-        lambda: Step("finalize", kind, "a"),
+        # Row "DELETE" of docs/differences.md: a terminating Sack would keep the fields of v1.
+        lambda: Step("finalize", kind.replace("Sack", "Tin"), "a"),
         lambda: Step("create", "ResourceQuota", "quota", limit),
         lambda: draw.one(dependent(), draw.delete("Namespace", HOME)),
     ]
