@@ -38,6 +38,7 @@ REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 MIRROR_POD = "kubernetes.io/config.mirror"
+AVOIDED_PODS = "scheduler.alpha.kubernetes.io/preferAvoidPods"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 POD_SECCOMP = "seccomp.security.alpha.kubernetes.io/pod"
 

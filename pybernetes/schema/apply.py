@@ -69,7 +69,7 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
     """Return the fields in which two values of a granular (non-atomic) shape differ.
 
     Equal subtrees, which are most of an object, are skipped. So an item without keys, or a non-list
-    where a list belongs, raises ValueError only if it changed. With `nulls`, the others are
+    where a list belongs, raises ValueError only if it changed. With `nulls`, both values are
     compared as if they had Go's nulls.
     """
     changed: Fields = {}

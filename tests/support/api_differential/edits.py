@@ -46,8 +46,8 @@ _TEXTS = {
 }
 """Plausible strings by field name, so that most edits are valid."""
 _RESOURCES = (*("cpu", "memory", "storage") * 2, "hugepages-2Mi", "example.com/a")
-_NODE_LABELS = dict.fromkeys(("beta.kubernetes.io/os", "node-role.kubernetes.io/master"), ("a",))
-_WELL_KNOWN: dict[str, dict[str, tuple[str, ...]]] = {
+_NODE_LABELS: Json = {"beta.kubernetes.io/os": ("a",), "node-role.kubernetes.io/master": ("a",)}
+_WELL_KNOWN: dict[str, Json] = {
     "annotations": {
         "container.apparmor.security.beta.kubernetes.io/main": (
             *("unconfined", "runtime/default", "localhost/a", "localhost/", ""),

@@ -3,7 +3,7 @@
 import re
 from typing import Any
 
-from .edits import OLD_TIME, REMOVE, Edit
+from .edits import REMOVE, Edit
 from .histories import Step
 from .kinds import Json, Kind
 from .masks import is_stored_again
@@ -60,12 +60,12 @@ def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
     if step.verb in ("apply", "delete") or {**ours, "metadata": 0} != {**real, "metadata": 0}:
         return False
     manager = step.query.get("fieldManager")
+    writer = {"manager": manager, "operation": "Update", "time": "<now>Z"}.items()
     our_entries, real_entries = (
-        str([it for it in obj["metadata"].get("managedFields", ()) if it["manager"] == manager])
+        str([it for it in obj["metadata"].get("managedFields", ()) if writer <= it.items()])
         for obj in (ours, real)
     )
-    is_renewed = our_entries != real_entries == our_entries.replace(OLD_TIME, "<now>Z")
-    return _sends_empty(step) and (is_renewed or len(our_entries) < len(real_entries))
+    return _sends_empty(step) and len(our_entries) < len(real_entries)
 
 
 def _sends_empty(step: Step) -> bool:

@@ -46,7 +46,9 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     labels = real["body"]["metadata"].get("labels")
     template = real["body"].get("spec", {}).get("template", {})
     is_default = labels and labels == template.get("metadata", {}).get("labels")
-    return bool(is_default) and is_stored_again(ours["body"], real["body"])
+    return bool(is_default) and is_stored_again(
+        *(_without_image_defaults(it["body"]) for it in (ours, real))
+    )
 
 
 def _sees_change(ours: Json, real: Json) -> bool:

@@ -6,7 +6,7 @@ from typing import ClassVar
 import orjson
 
 from pybernetes.formats.go_json import unmarshal
-from pybernetes.machinery import conditions, names, quantity
+from pybernetes.machinery import conditions, names, quantity, well_known
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
@@ -19,7 +19,6 @@ from .requirements import validate_quantity
 from .scheduling import TAINT_EFFECTS, annotated_list
 
 _TAINTS = "scheduler.alpha.kubernetes.io/taints"
-_AVOIDED = "scheduler.alpha.kubernetes.io/preferAvoidPods"
 _ROLE_PREFIX = "node-role.kubernetes.io/"
 _ROLE_LABEL = "kubernetes.io/role"
 
@@ -196,6 +195,6 @@ def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
     except ValueError as error:
         yield checks.invalid(field, _TAINTS, str(error))
     try:
-        unmarshal(orjson.loads(annotations.get(_AVOIDED) or "{}"), {})
+        unmarshal(orjson.loads(annotations.get(well_known.AVOIDED_PODS) or "{}"), {})
     except ValueError as error:
-        yield checks.invalid(f"{field}.AvoidPods", _AVOIDED, str(error))
+        yield checks.invalid(f"{field}.AvoidPods", well_known.AVOIDED_PODS, str(error))

@@ -30,9 +30,7 @@ NODE_LABELS: Final = {
         f'deprecated since v1.17; use "{well_known.INSTANCE_TYPE}" instead'
     ),
     "app.kubernetes.io/created-by": "deprecated since v1.9",
-    "scheduler.alpha.kubernetes.io/preferAvoidPods": (
-        "deprecated since v1.22; use Taints and Tolerations instead"
-    ),
+    well_known.AVOIDED_PODS: ("deprecated since v1.22; use Taints and Tolerations instead"),
     well_known.MASTER_ROLE: f'use "{well_known.CONTROL_PLANE_ROLE}" instead',
 }
 _ANNOTATIONS: Final = {
