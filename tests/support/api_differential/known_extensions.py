@@ -9,7 +9,7 @@ from .kinds import Json, Kind
 from .masks import is_stored_again
 
 _EMPTY_BYTES = re.compile(r'(caBundle|certificate)(=|":|","value":)""')
-_NULL = re.compile(r'"metadata":{[^{}]*:null')
+_EMPTY_METADATA = re.compile(r'"metadata":{[^{}]*:(null|\[])')
 """Kubernetes stores both unlike absent ones, so that later writes seem to change them."""
 
 
@@ -19,7 +19,9 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         is_mistyped = any(edit.path in (("kind",), ("apiVersion",)) for edit in step.edits)
         if is_mistyped and (step.subresource == "status" or real["code"] == 500):
             return True
-    if kind.name == "Widget" and real["code"] >= 400 and "kind: Invalid" in str(ours):
+    if kind.name == "Widget" and "kind: Invalid" in str(ours) and real["code"] == 200:
+        return step.subresource == "status"  # row "Status writes"
+    if kind.name == "Widget" and "kind: Invalid" in str(ours) and real["code"] >= 400:
         return bool(ours["body"].get("details") != real["body"].get("details"))  # "Order of errors"
     if kind.name == "Widget" and step.verb in ("replace", "update") and step.subresource == "scale":
         is_written = ours["code"] == real["code"] == 200
@@ -27,9 +29,11 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
             return True  # row "Scale"
     if kind.name == "ValidatingAdmissionPolicy" and ours["code"] == 404 != real["code"]:
         return step.subresource == "status"  # row "Status writes"
-    is_applied_null = kind.name == "Widget" and step.verb == "apply" and _NULL.search(str(step))
+    is_applied = (
+        kind.name == "Widget" and step.verb == "apply" and _EMPTY_METADATA.search(str(step))
+    )
     is_same = ours == real or is_stored_again(ours["body"], real["body"])
-    if is_same and real["code"] < 300 and (is_applied_null or _EMPTY_BYTES.search(str(step))):
+    if is_same and real["code"] < 300 and (is_applied or _EMPTY_BYTES.search(str(step))):
         return True  # row "Empty values"
     if real["code"] != 200:
         return False

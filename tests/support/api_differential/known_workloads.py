@@ -38,6 +38,8 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return "standard finalizer name" in str(ours)  # row "Status writes"
     if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 404):
         return True  # row "Order of errors": both delete the pod
+    if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 422):
+        return "metadata.annotations" in real["body"]["message"]  # the same row
     if _FRACTION.search(str(step)) and _sees_change(ours["body"], real["body"]):
         return True  # row "Empty values"
     if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:

@@ -143,8 +143,8 @@ def _validate_metric(metric: Json, field: str) -> Causes:
     sources = [key for key in _SOURCES if metric.get(key) is not None]
     if sources:
         yield from _validate_source(sources[0], metric[sources[0]], f"{field}.{sources[0]}")
-    expected = kind[:1].lower() + kind[1:]
-    if kind in TYPES and expected not in sources:
+    expected = kind[:1].lower() + kind[1:] if kind in TYPES else ""
+    if expected and expected not in sources:
         text = "must populate information for the given metric source"
         yield checks.required(f"{field}.{expected}", text)
     for key in sources if len(sources) > 1 else ():
