@@ -1,11 +1,13 @@
 """Measures disk capacity and usage."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from pybernetes.api.core_v1 import Pod
+
 from ..core.resources.storage import Disk, DiskUsage
-from .usage import of_directory
+from .usage import Usage, of_directory
 
 
 def disk_of(path: Path) -> Disk:
@@ -39,3 +41,12 @@ def files_usage(files: Iterable[Path]) -> DiskUsage:
         except FileNotFoundError:
             continue
     return total
+
+
+def empty_dirs_usage(root: Path, pod: Pod) -> Mapping[str, Usage]:
+    """Return the usage of a pod's emptyDir volumes by name. May block for a long time.
+
+    Memory-backed volumes are measured with statvfs; the others are walked.
+    """
+    empty = [each.name for each in pod.spec.volumes if each.empty_dir is not None]
+    return {name: of_directory(root / name) for name in empty if (root / name).is_dir()}

@@ -1,34 +1,23 @@
-"""Measures the disk usage of pod volumes. Source: Kubernetes pkg/volume/util/fs (DiskUsage)."""
+"""Measures the disk usage of directories. Source: Kubernetes pkg/volume/util/fs (DiskUsage)."""
 
 import errno
 import os
-from collections.abc import Mapping
 from pathlib import Path
 
-from pybernetes.api.core_v1 import Pod
 from pybernetes.primitives.dataclass import dataclass
 
 BLOCK_BYTES = 512
 """The unit of st_blocks."""
 UNREADABLE = (errno.ENOENT, errno.ENOTDIR, errno.EACCES, errno.ENAMETOOLONG, errno.ELOOP)
-"""What a container can cause in its own directory. That must not hide other pods' usage."""
+"""What a container can cause in its own directory. That must not hide the usage of others."""
 
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """The bytes and inodes that a volume uses."""
+    """The bytes and inodes that a directory uses."""
 
     bytes: int = 0
     inodes: int = 0
-
-
-def of_pod(root: Path, pod: Pod) -> Mapping[str, Usage]:
-    """Return the usage of a pod's emptyDir volumes by name. May block for a long time.
-
-    Memory-backed volumes are measured with statvfs; the others are walked.
-    """
-    empty = [each.name for each in pod.spec.volumes if each.empty_dir is not None]
-    return {name: of_directory(root / name) for name in empty if (root / name).is_dir()}
 
 
 def of_directory(directory: Path) -> Usage:

@@ -18,15 +18,16 @@ import hashlib
 import json
 import os
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
 from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.linux.machine import boot_id
+from pybernetes.primitives.dataclass import dataclass
 
-from ..core.images.garbage import CachedLayer, surplus_layers
 from ..host import folders, privileges, usage, user_namespace
 from . import seals
 from .seals import Seal
@@ -37,6 +38,22 @@ COPY = re.compile(r".+-\d+-\d+")
 CACHE_BYTES_MAX = 10 * 10**9
 """How much is kept of the layers that no cluster refers to."""
 ROOT_KIND, USER_KIND = KINDS = ("r", "u")
+
+
+@dataclass(frozen=True, slots=True)
+class CachedLayer:
+    """A layer that no cluster refers to."""
+
+    name: str
+    size_bytes: int
+    used_at_s: float
+
+
+def surplus_layers(layers: Iterable[CachedLayer], bytes_max: int) -> set[str]:
+    """Return the least recently used layers, without which the others fit into `bytes_max`."""
+    ordered = sorted(layers, key=lambda each: (-each.used_at_s, each.name))
+    totals = accumulate(each.size_bytes for each in ordered)
+    return {each.name for each, total in zip(ordered, totals, strict=True) if total > bytes_max}
 
 
 def kind() -> str:

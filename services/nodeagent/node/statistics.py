@@ -25,8 +25,7 @@ from ..core.resources.psi import KINDS, stalls_of
 from ..core.resources.storage import SHARED, Disk, DiskUsage, Storage
 from ..core.resources.summary import Container, Node, PodMeasurements, node_stats, pod_stats
 from ..core.resources.traffic import network_of
-from ..host import usage
-from ..host.disks import disk_of
+from ..host.disks import disk_of, empty_dirs_usage
 from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
 from ..volumes import files
@@ -152,7 +151,7 @@ class Statistics:
         )
         pid = next(iter(measurement.pids[run] for run in runs.values()))
         root = files.root_of(self._config.data_dir, uid)
-        volume_usage = usage.of_pod(root, pod) if storage is not None else {}
+        volume_usage = empty_dirs_usage(root, pod) if storage is not None else {}
         volumes = {name: DiskUsage(each.bytes, each.inodes) for name, each in volume_usage.items()}
         in_memory = (each for each in pod.spec.volumes if each.empty_dir and each.empty_dir.medium)
         has_network = not (pod.spec.host_network or self._runtime.shares_network)

@@ -16,7 +16,7 @@ from pybernetes.tasks import TaskGroup
 from ..boundaries import contained, restarted
 from ..cgroups.pods import PodGroups
 from ..config import Config
-from ..core.images.pull_credentials import logins_of
+from ..core.images.pull_secrets import logins_of
 from ..core.pods import environment as env
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import identity_of, is_strict

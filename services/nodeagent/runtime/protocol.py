@@ -21,6 +21,7 @@ from ..core.images.pull_credentials import Login
 from ..core.pods.observed import Handler, Image, Limits, Observed
 from ..core.pods.security import Security
 from ..core.resources.storage import Storage
+from .process.logs import LogLine as LogLine
 
 OnChange = Callable[[str], None]
 """Called with the UID of a pod whose state has changed."""
@@ -146,17 +147,6 @@ class ContainerConfig:
     """Annotations from device plugins, passed to a CRI runtime."""
     log_link: Path | None = None
     """Where the runtime links the log for log collectors; see `log_links`."""
-
-
-@dataclass(frozen=True, slots=True)
-class LogLine:
-    """A full or partial line of a container's output."""
-
-    time: str
-    """The timestamp, in RFC 3339 with nanoseconds."""
-    stream: str
-    text: bytes
-    """The line's text, including the newline unless the line is partial."""
 
 
 class ExecSession(Protocol):

@@ -13,7 +13,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.primitives.dataclass import dataclass
 
 from ..config import Config
-from ..core.images.pull_credentials import logins_of
+from ..core.images.pull_secrets import logins_of
 from ..core.pods.environment import ConfigError, NotMounted, References, secret_data
 from ..core.pods.identity import fs_group, fs_group_policy
 from ..core.volumes.contents import contents

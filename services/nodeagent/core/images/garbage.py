@@ -5,7 +5,6 @@ Source: kubelet, pkg/kubelet/images/image_gc_manager.go.
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from itertools import accumulate
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -35,22 +34,6 @@ class Disk:
     def used_percent(self) -> int:
         """Disk usage, rounded as in the kubelet."""
         return 100 - self.free_bytes * 100 // self.size_bytes if self.size_bytes else 0
-
-
-@dataclass(frozen=True, slots=True)
-class CachedLayer:
-    """A layer that no cluster refers to."""
-
-    name: str
-    size_bytes: int
-    used_at_s: float
-
-
-def surplus_layers(layers: Iterable[CachedLayer], bytes_max: int) -> set[str]:
-    """Return the least recently used layers, without which the others fit into `bytes_max`."""
-    ordered = sorted(layers, key=lambda each: (-each.used_at_s, each.name))
-    totals = accumulate(each.size_bytes for each in ordered)
-    return {each.name for each, total in zip(ordered, totals, strict=True) if total > bytes_max}
 
 
 def surplus_bytes(disk: Disk, policy: Policy) -> int:

@@ -1,11 +1,10 @@
-"""Selects an image's registry credentials from imagePullSecrets and Docker's config.json. Pure.
+"""Selects an image's registry credentials in the format of Docker's config.json. Pure.
 
 Source: Kubernetes, pkg/credentialprovider/config.go and keyring.go; docker/cli, cli/config.
 """
 
 import base64
 import hashlib
-import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field, replace
@@ -36,7 +35,7 @@ class Login:
     token: str = field(default="", repr=False)
     """An identity token, in place of a password."""
     is_of_node: bool = False
-    """Whether it is the node's login, which serves every pod."""
+    """Whether it is the node's login, which serves every pull."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,17 +94,13 @@ def helper_logins(output: bytes) -> tuple[Login, ...]:
     return (Login(user, secret, is_of_node=True),) if secret else ()
 
 
-def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, ...]]:
-    """Return the credentials in pull secrets by registry and path, skipping invalid entries.
-
-    Credentials from several secrets for the same registry are all kept, in order.
-    """
+def by_registry(entries: Iterable[tuple[str, Any]]) -> dict[str, tuple[Login, ...]]:
+    """Return the valid entries of `auths` by registry and path; all for one are kept, in order."""
     logins: dict[str, tuple[Login, ...]] = {}
-    for data in secrets:
-        for url, entry in _entries(data).items():
-            if login := _login(fields(entry)):
-                key = _key(url)
-                logins[key] = (*logins.get(key, ()), login)
+    for url, entry in entries:
+        if login := _login(fields(entry)):
+            key = _key(url)
+            logins[key] = (*logins.get(key, ()), login)
     return logins
 
 
@@ -118,33 +113,13 @@ def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[L
 
 
 def key_of(login: Login | None) -> str:
-    """Return a hash that identifies credentials; empty if every pod could pull with them."""
+    """Return a hash that identifies credentials; empty if they serve every pull on the node."""
     return "" if login is None or login.is_of_node else fingerprint(login)
 
 
 def fingerprint(login: Login) -> str:
     """Return a hash of the credentials."""
     return hashlib.sha256("\0".join((login.user, login.password, login.token)).encode()).hexdigest()
-
-
-def may_use(keys: Iterable[str], logins: Iterable[Login]) -> bool:
-    """Return whether a pod may use an image that was pulled with these credential hashes.
-
-    Source: Kubernetes, pkg/kubelet/images/pullmanager.
-    """
-    return not {"", *map(key_of, logins)}.isdisjoint(keys)
-
-
-def _entries(data: Mapping[str, bytes]) -> Mapping[str, Any]:
-    """Return the entries of a `.dockerconfigjson` or legacy `.dockercfg` secret."""
-    try:
-        if ".dockerconfigjson" in data:
-            tree = fields(json.loads(data[".dockerconfigjson"])).get("auths")
-        else:
-            tree = json.loads(data.get(".dockercfg", b"{}"))
-    except ValueError:
-        return {}
-    return tree if isinstance(tree, Mapping) else {}
 
 
 def _login(entry: Mapping[str, Any]) -> Login | None:

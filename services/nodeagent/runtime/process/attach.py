@@ -1,13 +1,13 @@
 """Attach for the process runtime: frames on the socket of a container's shim."""
 
 import asyncio
-import os
 import struct
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 from pathlib import Path
 
-from ..protocol import StartError
+from pybernetes.linux.files import socket_address
+
 from .shim.console import CLOSE, HEAD, HELLO, RESIZE, STDERR, STDIN
 
 CHUNK_BYTES = 1 << 16
@@ -59,16 +59,8 @@ class ProcessAttach:
 
 
 async def attach(directory: Path, *, stdin: bool) -> ProcessAttach:
-    """Connect to the shim of the run in `directory`. Raises StartError if it has exited."""
-    try:
-        # The path may exceed the length limit of a socket address, so go through a descriptor.
-        descriptor = os.open(directory, os.O_PATH | os.O_DIRECTORY)
-        try:
-            path = f"/proc/self/fd/{descriptor}/attach"
-            reader, writer = await asyncio.open_unix_connection(path)
-        finally:
-            os.close(descriptor)
-    except (FileNotFoundError, ConnectionError) as error:
-        raise StartError("ContainerNotRunning", "the container is not running") from error
+    """Connect to the shim of the run in `directory`. Raises OSError if it has exited."""
+    with socket_address(directory / "attach") as address:
+        reader, writer = await asyncio.open_unix_connection(address)
     writer.write(HEAD.pack(HELLO, 1) + (b"1" if stdin else b"0"))
     return ProcessAttach(reader, writer)

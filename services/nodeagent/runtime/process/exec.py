@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 from io import FileIO
 from pathlib import Path
 
-from .files import KILLED
+from .runs import KILLED
 from .shim.descriptors import is_readable
 from .shim.terminal import open_peer
 from .shims import Connection

@@ -8,7 +8,6 @@
 - `pods/UID/containers/NAME/ATTEMPT/`: spec.json, state.json, exit.json, log, scratch/
 """
 
-import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
@@ -16,14 +15,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from pybernetes.linux.files import replace_file
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
 
 from ...core.pods.observed import (
     START_ERROR,
-    START_ERROR_CODE,
     UNKNOWN,
     UNKNOWN_CODE,
     ContainerRun,
@@ -35,87 +32,10 @@ from ...core.pods.observed import (
 from ...core.resources.storage import SHARED, Storage
 from ...host.disks import directory_usage, files_usage
 from ..sandbox_files import ETC
+from .runs import RunFiles, is_of_this_boot, read_record, write_record
 
 KEPT_RUNS = 2
 """The newest run and the one before, for `kubectl logs --previous`."""
-KILLED = 137
-
-
-@dataclass(frozen=True, slots=True)
-class RunFiles:
-    """The directory of one run of a container."""
-
-    path: Path
-
-    @property
-    def log(self) -> Path:
-        """The path of the container's log."""
-        return self.path / "log"
-
-    def spec(self) -> dict[str, Any]:
-        """Return the contents of spec.json."""
-        return _read(self.path / "spec.json") or {}
-
-    def state(self) -> dict[str, Any] | None:
-        """Return the PIDs and start time from state.json; None if the run never started."""
-        state = _read(path := self.path / "state.json")
-        if state == {}:
-            return _without_process(datetime.fromtimestamp(path.stat().st_mtime, UTC))
-        return state
-
-    def is_running(self) -> bool:
-        """Return whether the run's shim, and therefore its process, is alive."""
-        state = self.state()
-        if state is None or (self.path / "exit.json").exists():
-            return False
-        return _is_of_this_boot(state) and start_time(state["shim"]) == str(state["shim_started"])
-
-    def run(self) -> ContainerRun | None:
-        """Return the observed run; None if it never started or is being removed."""
-        state, spec = self.state(), _read(self.path / "spec.json")
-        if state is None or spec is None:
-            return None
-        alive = self.is_running()
-        exit_info = _read(self.path / "exit.json")
-        started_at = datetime.fromisoformat(_microseconds(state["started_at"]))
-        name, attempt = self.path.parent.name, int(self.path.name)
-        uid = self.path.parents[2].name
-        image = spec.get("image", "")
-        finished_at, code, reason = None, 0, ""
-        if not alive:
-            code = exit_info["code"] if exit_info else UNKNOWN_CODE
-            reason = ("Error" if code else "Completed") if exit_info else UNKNOWN
-            reason = "OOMKilled" if exit_info and exit_info.get("oom_killed") else reason
-            reason = START_ERROR if exit_info and "start_error" in exit_info else reason
-            stamp = _microseconds(exit_info["finished_at"]) if exit_info else None
-            finished_at = datetime.fromisoformat(stamp) if stamp else started_at
-        return ContainerRun(
-            name=name,
-            attempt=attempt,
-            id=f"process://{uid}/{name}/{attempt}",
-            image=spec.get("image_name", image),
-            spec_image=image,
-            image_id=spec.get("image_id", image),
-            phase=Phase.RUNNING if alive else Phase.EXITED,
-            started_at=started_at,
-            finished_at=finished_at,
-            exit_code=code,
-            reason=reason,
-            message=exit_info.get("start_error", "") if exit_info else "",
-            limits=Limits(**spec["limits"]) if "limits" in spec else None,
-            pid=state["pid"] if alive else 0,
-        )
-
-    def record_start_error(self, message: str, now: datetime) -> None:
-        """Record the run as exited, because its program could not be started."""
-        stamp = now.isoformat(timespec="microseconds")
-        exit_info = {"code": START_ERROR_CODE, "finished_at": stamp, "start_error": message}
-        _write(self.path / "exit.json", exit_info)
-        _write(self.path / "state.json", _without_process(now))
-
-    def record_limits(self, limits: Limits) -> None:
-        """Record the limits after a resize."""
-        _write(self.path / "spec.json", {**self.spec(), "limits": asdict(limits)})
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,8 +85,8 @@ class PodFiles:
 
         After a reboot, its namespaces are gone and only the files remain.
         """
-        content = _read(self.path / "sandbox.json")
-        if not content or not _is_of_this_boot(content):
+        content = read_record(self.path / "sandbox.json")
+        if not content or not is_of_this_boot(content):
             return None
         mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
         if not all(os.path.ismount(path) for path in mount_points if path):
@@ -178,8 +98,8 @@ class PodFiles:
 
     def pause_pids(self) -> tuple[int, ...]:
         """Return the PIDs of a running pause process's shim, and of that process."""
-        content = _read(self.path / "sandbox.json") or {}
-        pause = content.get("pause") if _is_of_this_boot(content) else None
+        content = read_record(self.path / "sandbox.json") or {}
+        pause = content.get("pause") if is_of_this_boot(content) else None
         is_running = pause and start_time(pause["shim"]) == pause["shim_started"]
         return (pause["shim"], pause["first"]) if pause and is_running else ()
 
@@ -195,7 +115,7 @@ class PodFiles:
 
     def save_sandbox(self, content: dict[str, Any]) -> None:
         """Write sandbox.json, which marks the sandbox as complete."""
-        _write(self.path / "sandbox.json", {**content, "boot": boot_id()})
+        write_record(self.path / "sandbox.json", {**content, "boot": boot_id()})
 
     def forget_sandbox(self) -> None:
         """Remove sandbox.json."""
@@ -217,7 +137,7 @@ class PodFiles:
         """Create the directory of a run."""
         path = self.path / "containers" / name / str(attempt)
         (path / "scratch").mkdir(parents=True)
-        _write(path / "spec.json", {**spec, "scratch": str(path / "scratch")})
+        write_record(path / "spec.json", {**spec, "scratch": str(path / "scratch")})
         return RunFiles(path)
 
     def all_runs(self) -> Iterator[RunFiles]:
@@ -240,22 +160,13 @@ class PodFiles:
         sandbox = self.sandbox()
         runs: dict[str, list[ContainerRun]] = {}
         for files in self.all_runs():
-            run = files.run()
+            run = _observed(files)
             if run is not None:
                 runs.setdefault(run.name, []).append(run)
         return Observed(
             sandbox=Sandbox(sandbox["ip"], self._created_at()) if sandbox else None,
             runs={name: tuple(container_runs) for name, container_runs in runs.items()},
         )
-
-
-def _without_process(started_at: datetime) -> dict[str, Any]:
-    stamp = started_at.isoformat(timespec="microseconds")
-    return {"pid": 0, "shim": 0, "shim_started": "", "started_at": stamp}
-
-
-def _is_of_this_boot(record: Mapping[str, Any]) -> bool:
-    return bool(record.get("boot", boot_id()) == boot_id())  # older releases did not record it
 
 
 def _names(directory: Path) -> list[str]:
@@ -271,17 +182,43 @@ def _microseconds(stamp: str) -> str:
     return stamp[:26] + "+00:00"
 
 
-def _read(path: Path) -> dict[str, Any] | None:
-    """Return a record; None if there is none, and an empty one if a power loss has damaged it."""
-    try:
-        content: dict[str, Any] = json.loads(path.read_text())
-    except FileNotFoundError:
+def _observed(run: RunFiles) -> ContainerRun | None:
+    """Return the observed run; None if it never started or is being removed."""
+    state, spec = run.state(), read_record(run.path / "spec.json")
+    if state is None or spec is None:
         return None
-    except ValueError:
-        return {}
-    return content
+    alive = run.is_running()
+    exit_info = read_record(run.path / "exit.json")
+    started_at = datetime.fromisoformat(_microseconds(state["started_at"]))
+    name, attempt = run.path.parent.name, int(run.path.name)
+    uid = run.path.parents[2].name
+    image = spec.get("image", "")
+    finished_at, code, reason = None, 0, ""
+    if not alive:
+        code = exit_info["code"] if exit_info else UNKNOWN_CODE
+        reason = ("Error" if code else "Completed") if exit_info else UNKNOWN
+        reason = "OOMKilled" if exit_info and exit_info.get("oom_killed") else reason
+        reason = START_ERROR if exit_info and "start_error" in exit_info else reason
+        stamp = _microseconds(exit_info["finished_at"]) if exit_info else None
+        finished_at = datetime.fromisoformat(stamp) if stamp else started_at
+    return ContainerRun(
+        name=name,
+        attempt=attempt,
+        id=f"process://{uid}/{name}/{attempt}",
+        image=spec.get("image_name", image),
+        spec_image=image,
+        image_id=spec.get("image_id", image),
+        phase=Phase.RUNNING if alive else Phase.EXITED,
+        started_at=started_at,
+        finished_at=finished_at,
+        exit_code=code,
+        reason=reason,
+        message=exit_info.get("start_error", "") if exit_info else "",
+        limits=Limits(**spec["limits"]) if "limits" in spec else None,
+        pid=state["pid"] if alive else 0,
+    )
 
 
-def _write(path: Path, content: dict[str, Any]) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(path, json.dumps(content).encode(), 0o666, fsync=False)
+def record_limits(run: RunFiles, limits: Limits) -> None:
+    """Record the limits after a resize."""
+    write_record(run.path / "spec.json", {**run.spec(), "limits": asdict(limits)})

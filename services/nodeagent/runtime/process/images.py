@@ -20,7 +20,8 @@ from pybernetes.primitives.dataclass import dataclass
 from ...config import Config
 from ...core.images.configuration import STANDARD_PATH, anonymous_volumes, arguments
 from ...core.images.manifests import ImageError
-from ...core.images.pull_credentials import Login, matching, may_use
+from ...core.images.pull_credentials import Login, matching
+from ...core.images.pull_secrets import may_use
 from ...core.images.references import Reference
 from ...core.images.sources import NEVER, mirrors, wants_image
 from ...core.pods.observed import Image

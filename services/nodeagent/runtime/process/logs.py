@@ -11,12 +11,24 @@ from contextlib import closing
 from pathlib import Path
 from typing import BinaryIO
 
-from ..protocol import LogLine
-from .files import RunFiles
+from pybernetes.primitives.dataclass import dataclass
+
+from .runs import RunFiles
 
 POLL_S = 0.1
 """Poll interval when following a log; no file notification is used."""
 CHUNK_BYTES = 1 << 16
+
+
+@dataclass(frozen=True, slots=True)
+class LogLine:
+    """A full or partial line of a container's output."""
+
+    time: str
+    """The timestamp, in RFC 3339 with nanoseconds."""
+    stream: str
+    text: bytes
+    """The line's text, including the newline unless the line is partial."""
 
 
 async def read_log(

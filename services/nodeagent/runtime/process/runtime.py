@@ -49,10 +49,11 @@ from ..protocol import (
 from . import network, owners, rootless
 from .attach import ProcessAttach, attach
 from .exec import ProcessExec, start_exec
-from .files import PodFiles, RunFiles
+from .files import PodFiles, record_limits
 from .images import LocalImages
 from .logs import read_log
 from .modes import refuse
+from .runs import RunFiles
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
 from .shims import ENTER, ShimServer, kill_run, kill_unfinished, shims
 from .spec import spec_of
@@ -116,7 +117,7 @@ class ProcessRuntime(ContainerRuntime):
         if self._images.store.layers.is_shared:
             self.image_folder = self._images.store.layers.path
         if not is_first:
-            await kill_unfinished(self._root)
+            await kill_unfinished(self._root, _pause_pids)
         for uid in await self.pods():
             for files in PodFiles(self._root / uid).all_runs():
                 self._watch(uid, files)
@@ -341,7 +342,7 @@ class ProcessRuntime(ContainerRuntime):
             await in_thread(self._groups.resize, group, name, limits)
         except OSError as error:
             raise StartError("ResizeError", str(error)) from error
-        running.record_limits(limits)
+        record_limits(running, limits)
 
     async def release_network(self, uid: str) -> None:
         files = PodFiles(self._root / uid)
@@ -424,7 +425,10 @@ class ProcessRuntime(ContainerRuntime):
         return [pid for pid, run in shims(self._root, ENTER) if not {*uids}.isdisjoint(run.parts)]
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ProcessAttach:
-        return await attach(self._running(uid, name).path, stdin=stdin)
+        try:
+            return await attach(self._running(uid, name).path, stdin=stdin)
+        except (FileNotFoundError, ConnectionError) as error:
+            raise StartError("ContainerNotRunning", "the container is not running") from error
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
@@ -485,9 +489,13 @@ class ProcessRuntime(ContainerRuntime):
             os.close(descriptor)
 
 
+def _pause_pids(pod: Path) -> tuple[int, ...]:
+    return PodFiles(pod).pause_pids()
+
+
 async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods) -> None:
     """End all pods of this node, and remove its part of the network."""
-    await kill_unfinished(config.data_dir.absolute() / "pods")
+    await kill_unfinished(config.data_dir.absolute() / "pods", _pause_pids)
     await end_pods(ProcessRuntime(config, clock))
     if not config.node_ip.startswith("127.") and not config.keep_address:
         node = network.within(config.node_ip, config.cluster_cidr)

@@ -8,7 +8,7 @@ import socket
 import struct
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from pybernetes.machinery.host_restrictions import Restriction
 from ...host.privileges import is_root
 from ...uninterrupted import in_thread
 from . import namespaces
-from .files import PodFiles, RunFiles
+from .runs import RunFiles
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
 SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
@@ -147,10 +147,11 @@ def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
             yield int(pid), directory
 
 
-async def kill_unfinished(root: Path) -> None:
+async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]]) -> None:
     """Kill the unfinished work that a previous agent left below `root`.
 
-    That is its fork server, shims whose container has not started, and unrecorded pause processes.
+    That is its fork server, shims whose container has not started, and the pause processes
+    that are not `recorded` for their directory.
     """
     while servers := [pid for pid, _ in await in_thread(lambda: list(shims(root, SERVE)))]:
         await _kill(servers)  # repeat until no server can fork another shim
@@ -159,7 +160,7 @@ async def kill_unfinished(root: Path) -> None:
     for verb in (USERS, ASSEMBLE):
         await _kill([pid for pid, _ in await in_thread(list, shims(root, verb))])
     pauses = await in_thread(lambda: list(shims(root, PAUSE)))
-    await _kill([pid for pid, pod in pauses if pid not in PodFiles(pod).pause_pids()])
+    await _kill([pid for pid, directory in pauses if pid not in recorded(directory)])
 
 
 async def kill_run(run: Path) -> None:

@@ -6,7 +6,7 @@ import signal
 
 from pybernetes.linux.pids import gone, read_proc_file
 
-from .files import RunFiles
+from .runs import RunFiles
 
 
 def number_of(name: str) -> int:

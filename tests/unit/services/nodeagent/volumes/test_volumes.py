@@ -27,7 +27,7 @@ from pybernetes.services.nodeagent.core.volumes.kinds import (
     Written,
 )
 from pybernetes.services.nodeagent.core.volumes.mounts import Mount, mounts
-from pybernetes.services.nodeagent.host import mounting, usage
+from pybernetes.services.nodeagent.host import disks, mounting
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from pybernetes.services.nodeagent.volumes import atomic, files, layers, remote
 from tests.support import builders
@@ -188,7 +188,7 @@ def test_empty_dir_usage_is_measured_and_checked_against_size_limit(root: Path) 
     (root / "work" / "file").write_bytes(b"x" * 100_000)
     (root / "work" / "again").hardlink_to(root / "work" / "file")
     (root / "work" / "out").symlink_to("/")
-    sizes = {name: each.bytes for name, each in usage.of_pod(root, subject).items()}
+    sizes = {name: each.bytes for name, each in disks.empty_dirs_usage(root, subject).items()}
     assert sizes.keys() == {"work"}
     assert 100_000 < sizes["work"] < 120_000
     text = 'Usage of EmptyDir volume "work" exceeds the limit "64Ki". '

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images import manifests, pull_credentials
+from pybernetes.services.nodeagent.core.images import manifests, pull_credentials, pull_secrets
 from pybernetes.services.nodeagent.core.images.configuration import Configuration, configuration
 from pybernetes.services.nodeagent.core.images.manifests import Blob, Manifest
 from pybernetes.services.nodeagent.core.images.pull_credentials import Login
@@ -56,5 +56,5 @@ def test_a_credential_helper_may_omit_fields(output, logins):
 def test_docker_configs_may_have_null_members_and_another_case():
     auths = {"a.io": {"Username": "u", "Password": "p", "auth": None}, "b.io": None}
     data = json.dumps({"Auths": auths, "credsStore": "x", "credHelpers": {"a.io": None}}).encode()
-    assert pull_credentials.logins_of([{".dockerconfigjson": data}]) == {"a.io": (Login("u", "p"),)}
+    assert pull_secrets.logins_of([{".dockerconfigjson": data}]) == {"a.io": (Login("u", "p"),)}
     assert pull_credentials.docker_config(data).helper_for(parse("a.io/app")) == ""

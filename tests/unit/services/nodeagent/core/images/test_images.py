@@ -22,10 +22,9 @@ from pybernetes.services.nodeagent.core.images.manifests import Blob, ImageError
 from pybernetes.services.nodeagent.core.images.pull_credentials import (
     Login,
     key_of,
-    logins_of,
     matching,
-    may_use,
 )
+from pybernetes.services.nodeagent.core.images.pull_secrets import logins_of, may_use
 from pybernetes.services.nodeagent.core.images.references import is_loaded, parse
 from pybernetes.services.nodeagent.core.images.sources import mirrors, wants_image
 from pybernetes.services.nodeagent.core.pods.observed import Image

@@ -28,7 +28,7 @@ async def test_only_shims_without_a_started_container_are_killed(tmp_path: Path)
         (runs[0] / "state.json").write_text(json.dumps({"pid": 1}))
         pids = {process.pid: run for run, process in started.items() if run != elsewhere}
         assert dict(shims(tmp_path / "pods", RUN)) == pids
-        await kill_unfinished(tmp_path / "pods")
+        await kill_unfinished(tmp_path / "pods", lambda _: ())
         assert [process.poll() for process in started.values()] == [None, -9, None]
     finally:
         for process in started.values():

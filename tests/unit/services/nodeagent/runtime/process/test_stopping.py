@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.runtime.process.files import RunFiles
+from pybernetes.services.nodeagent.runtime.process.runs import RunFiles
 from pybernetes.services.nodeagent.runtime.process.stopping import ignores_stop_signal
 from tests.support.waiting import until
 

@@ -1,0 +1,34 @@
+"""A pod's imagePullSecrets, and the images that they give it access to. Pure."""
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from pybernetes.formats.go_json import fields
+
+from .pull_credentials import Login, by_registry, key_of
+
+
+def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, ...]]:
+    """Return the credentials in pull secrets by registry and path, skipping invalid entries."""
+    return by_registry(entry for data in secrets for entry in _entries(data).items())
+
+
+def may_use(keys: Iterable[str], logins: Iterable[Login]) -> bool:
+    """Return whether a pod may use an image that was pulled with these credential hashes.
+
+    Source: Kubernetes, pkg/kubelet/images/pullmanager.
+    """
+    return not {"", *map(key_of, logins)}.isdisjoint(keys)
+
+
+def _entries(data: Mapping[str, bytes]) -> Mapping[str, Any]:
+    """Return the entries of a `.dockerconfigjson` or legacy `.dockercfg` secret."""
+    try:
+        if ".dockerconfigjson" in data:
+            tree = fields(json.loads(data[".dockerconfigjson"])).get("auths")
+        else:
+            tree = json.loads(data.get(".dockercfg", b"{}"))
+    except ValueError:
+        return {}
+    return tree if isinstance(tree, Mapping) else {}
