@@ -21,14 +21,14 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import config as configuration
 from pybernetes.component.clock import cluster_clock
 from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.engine.host import directories
 from pybernetes.linux.rootless_network import RootlessNetwork, moved
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.runtimes import cleanup
 from pybernetes.services.nodeagent.node.template import template
-from pybernetes.services.nodeagent.uninterrupted import in_thread
-from pybernetes.services.nodeagent.volumes import directories
+from pybernetes.uninterrupted import in_thread
 
 from . import control, run_dir
 from .plan import NETWORK, node_process

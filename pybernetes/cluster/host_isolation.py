@@ -8,11 +8,10 @@ import re
 import shutil
 from typing import Final
 
+from pybernetes.engine.host import restrictions, user_namespace
+from pybernetes.engine.shim import users
 from pybernetes.machinery.host_restrictions import RESTART, Restriction
 from pybernetes.services.nodeagent.cgroups import delegation
-from pybernetes.services.nodeagent.host import user_namespace
-from pybernetes.services.nodeagent.runtime.process import namespaces
-from pybernetes.services.nodeagent.runtime.process.shim import users
 
 from . import preflight, rootless
 from .spec import ClusterSpec
@@ -26,12 +25,12 @@ _LOGIN: Final = re.compile(r"/user\.slice/user-(\d+)\.slice/(session-|user@)")
 
 def namespace_restriction() -> Restriction | None:
     """Return why this user cannot create the namespaces for images, volumes and pod networks."""
-    return namespaces.restriction(network=True)
+    return restrictions.restriction(network=True)
 
 
 def is_traced() -> bool:
     """Return whether this user's pods get their images and volumes from a tracer."""
-    return bool(namespaces.restriction(network=False)) and namespaces.can_trace()
+    return bool(restrictions.restriction(network=False)) and restrictions.can_trace()
 
 
 def has_real_ids(spec: ClusterSpec) -> bool:

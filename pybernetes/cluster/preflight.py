@@ -70,7 +70,7 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
         except ValueError as error:
             raise ClusterError(f"--scheduler-config: {spec.scheduler_config}: {error}") from error
     if "docker_login" in explicit_fields and spec.docker_login:
-        from pybernetes.services.nodeagent.images import docker_login
+        from pybernetes.engine.images import docker_login
 
         try:
             docker_login.read(Path(spec.docker_login))
@@ -130,7 +130,7 @@ def _directory(spec: ClusterSpec) -> list[str]:
 def _image_store() -> list[str]:
     if not os.environ.get("PYBERNETES_IMAGE_STORE"):
         return []  # the default is not used if it is unsuitable
-    from pybernetes.services.nodeagent.images import location
+    from pybernetes.engine.images import location
 
     try:
         if (directory := location.configured()) is not None:

@@ -30,10 +30,10 @@ def note(spec: ClusterSpec) -> str:
     shared, reason = "share the host's network and have no cluster DNS", failure(spec.run)
     is_shared = bool(reason) or not spec.has_rootless_network
     if is_shared:
-        from pybernetes.services.nodeagent.runtime.process import namespaces
+        from pybernetes.engine.host import restrictions
 
-        if restriction := namespaces.restriction(network=False):
-            return _without_namespaces(spec, restriction, can_trace=namespaces.can_trace())
+        if restriction := restrictions.restriction(network=False):
+            return _without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
     if reason:
         return f"Pods {shared}: {reason}"
     effects = [f"pods {shared}"] * is_shared
@@ -118,7 +118,7 @@ def enter(spec: ClusterSpec, process: Process) -> None:
     """In the fork of a node agent, join the holder's namespaces if its agents run there."""
     holder = running(spec) if process.name.startswith("node-") and os.geteuid() != 0 else None
     if holder and holder[1].has_agents:
-        from pybernetes.services.nodeagent.host import user_namespace
+        from pybernetes.engine.host import user_namespace
 
         # If the holder has just died, the supervisor replaces this process too.
         with suppress(FileNotFoundError, ProcessLookupError):

@@ -19,8 +19,8 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
     records = [*spec.image_store.glob("images/*.json")]
     if os.geteuid() == 0 or not (volumes or records):
         return None
-    from pybernetes.services.nodeagent.host.volume_owners import has_real_ids
-    from pybernetes.services.nodeagent.runtime.process.shim.users import subordinate_ids
+    from pybernetes.engine.host.volume_owners import has_real_ids
+    from pybernetes.engine.shim.users import subordinate_ids
 
     owners: set[int] = set()
     has_files = False
@@ -33,7 +33,7 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
                 owners.update(each.lstat().st_uid for each in volume.iterdir())
     if not has_files:
         return None
-    from pybernetes.services.nodeagent.runtime.process import namespaces
+    from pybernetes.engine.host import restrictions
 
     from .host_isolation import subordinate_id_restriction
 
@@ -41,7 +41,7 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
     if not count or not all(first <= each < first + count for each in owners - {os.geteuid()}):
         found: Restriction | None = Restriction("their range is gone or has changed", SAME_RANGE)
     else:
-        found = namespaces.restriction(network=False) or subordinate_id_restriction()
+        found = restrictions.restriction(network=False) or subordinate_id_restriction()
     return found and Restriction(
         "this cluster's images or PVs have files of subordinate IDs, which cannot be used or"
         f" deleted: {found.cause}",

@@ -8,9 +8,9 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client import KubeconfigError, connect
 from pybernetes.cluster import hints
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images.store import Store
 from pybernetes.machinery.errors import ApiError
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images.store import Store
 
 NAMED_MAX = 10
 

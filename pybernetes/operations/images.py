@@ -13,16 +13,15 @@ from tempfile import TemporaryDirectory
 from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images import load, location
+from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.engine.images.store import ImageEntry, Store
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.nodeagent.core.images.manifests import ImageError
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images import location
-from pybernetes.services.nodeagent.images.layer_store import LayerStore
-from pybernetes.services.nodeagent.images.store import ImageEntry, Store
 from pybernetes.services.nodeagent.node.runtimes import auto_choice
 from pybernetes.services.nodeagent.runtime.detect import START_TIMEOUT_S, detect_runtime
-from pybernetes.services.nodeagent.runtime.process import load
 
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""

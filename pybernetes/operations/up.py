@@ -474,8 +474,8 @@ def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False
 
 def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     """Delete a cluster's data directory, except for the named clusters below it."""
+    from pybernetes.engine.host.directories import remove
     from pybernetes.services.nodeagent.host import private_dirs
-    from pybernetes.services.nodeagent.volumes.directories import remove
 
     systemd.remove(directory)
     # cluster.json last, so that a purge that has failed can be repeated

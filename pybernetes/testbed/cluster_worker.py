@@ -17,10 +17,10 @@ import uvloop
 from pybernetes.cluster import forks, preload, programs
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
+from pybernetes.engine.host.folders import remove
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.logs import NullOutput, write_to
 from pybernetes.services.nodeagent.host import private_dirs
-from pybernetes.services.nodeagent.host.folders import remove
 
 from .clusters import FORK, KILL, WORKER, Channel, cause_of
 from .host import Host

@@ -13,9 +13,9 @@ from pybernetes.cluster import in_process
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
+from pybernetes.engine.host.folders import remove
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.nodeagent.host.folders import remove
 
 from . import snapshot
 from .clusters import cause_of

@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from pybernetes.services.nodeagent.host import usage
-from pybernetes.services.nodeagent.images.location import VARIABLE
+from pybernetes.engine.host import usage
+from pybernetes.engine.images.location import VARIABLE
 from tests.benchmarks.results import record, version
 from tests.support import interpreter
 from tests.support.image_layers import Entry, archive, busybox, folder, layer

@@ -20,9 +20,9 @@ from tempfile import mkdtemp
 
 import uvloop
 
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images.pull import Puller
-from pybernetes.services.nodeagent.images.store import Store
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images.pull import Puller
+from pybernetes.engine.images.store import Store
 from tests.support.image_layers import Entry, image, layer
 from tests.support.image_registry import ImageRegistry
 

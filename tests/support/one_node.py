@@ -15,6 +15,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
+from pybernetes.engine.shims import SERVE
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import open_groups
@@ -26,7 +27,6 @@ from pybernetes.services.nodeagent.pods.actions import PodActions
 from pybernetes.services.nodeagent.pods.addresses import AddressPool
 from pybernetes.services.nodeagent.pods.prober import Prober
 from pybernetes.services.nodeagent.pods.references import ReferenceReader
-from pybernetes.services.nodeagent.runtime.process.shims import SERVE
 from pybernetes.services.nodeagent.runtime.protocol import ContainerRuntime
 from pybernetes.services.nodeagent.volumes.pods import PodVolumes
 from pybernetes.services.nodeagent.volumes.sources import Sources

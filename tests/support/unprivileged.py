@@ -11,10 +11,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+from pybernetes.engine import seccomp
+from pybernetes.engine.shim import confine
 from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
 from pybernetes.services.nodeagent.core.pods.security import Security
-from pybernetes.services.nodeagent.runtime.process import seccomp
-from pybernetes.services.nodeagent.runtime.process.shim import confine
 
 from .image_layers import folder, layer, link
 from .local_cluster import PYBERNETES, run

@@ -26,7 +26,7 @@ FIXED_KEYS = {
     "services/apiserver/writing/ownership.py": "the paths that our strategies reset",
     "services/controller/core/autoscaling/targets.py": "1,000 resources from discovery",
     "services/controller/loops/networking/endpoints.py": "no arguments",
-    "services/nodeagent/host/privileges.py": "two numbers",
+    "pybernetes/engine/host/privileges.py": "two numbers",
     "services/nodeagent/runtime/process/host_view.py": "the host's paths",
     "services/proxy/firewall/client_addresses.py": "a limited number of IP addresses",
     "services/proxy/gateway/pools.py": "our own ALPN names",

@@ -19,9 +19,9 @@ from pybernetes.cluster.spec import (
 )
 from pybernetes.cluster.validation import validate
 from pybernetes.component.ids import SystemIds
+from pybernetes.engine.images.store import Store
 from pybernetes.linux.files import sync_directory
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
-from pybernetes.services.nodeagent.images.store import Store
 
 from ..up import purge
 from . import (

@@ -15,8 +15,8 @@ from typing import IO, Any, Final
 import orjson
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.engine.core.references import parse
 from pybernetes.machinery.resource import Json
-from pybernetes.services.nodeagent.core.images.references import parse
 
 from . import outside, parts
 

@@ -18,11 +18,11 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from pybernetes.services.nodeagent.core.images.manifests import Blob, ImageError
-from pybernetes.services.nodeagent.host import privileges, trees, user_namespace
-from pybernetes.services.nodeagent.images import layer_store, layers
-from pybernetes.services.nodeagent.images.store import OWNERS, Store, StoredImage, has_owners
-from pybernetes.services.nodeagent.images.unpack import OPAQUE, OVERLAY_XATTRS, WHITEOUT, XATTR
+from pybernetes.engine.core.manifests import Blob, ImageError
+from pybernetes.engine.host import privileges, trees, user_namespace
+from pybernetes.engine.images import layer_store, layers
+from pybernetes.engine.images.store import OWNERS, Store, StoredImage, has_owners
+from pybernetes.engine.images.unpack import OPAQUE, OVERLAY_XATTRS, WHITEOUT, XATTR
 
 from . import parts
 

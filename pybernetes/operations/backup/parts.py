@@ -112,8 +112,8 @@ def emit_values(part: str, values: Iterable[object]) -> None:
 def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
     """Run the command of a program."""
     # Linux only; `backup` imports this module on macOS too
-    from pybernetes.services.nodeagent.runtime.process.namespaces import restriction
-    from pybernetes.services.nodeagent.runtime.process.shim import system, users
+    from pybernetes.engine.host.restrictions import restriction
+    from pybernetes.engine.shim import system, users
 
     command, data_dir, *descriptor = sys.argv[1:]
     try:

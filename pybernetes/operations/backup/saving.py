@@ -22,11 +22,11 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
-from pybernetes.services.nodeagent.uninterrupted import in_thread
 from pybernetes.services.nodeagent.volumes import provisioned
 from pybernetes.services.store.backup.offline import Replayed, replay
 from pybernetes.services.store.core.state import State
 from pybernetes.services.store.storage.directory import WrongDirectory
+from pybernetes.uninterrupted import in_thread
 
 from .. import activity
 from . import archive, control_plane, engine_images, etcd, outside, parts, stores

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from pybernetes.services.nodeagent.host import folders, privileges, trees, volume_owners
-from pybernetes.services.nodeagent.runtime.process.shim import users
+from pybernetes.engine.host import folders, privileges, trees, volume_owners
+from pybernetes.engine.shim import users
 
 from . import parts
 

@@ -106,7 +106,7 @@ def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
 
 def _owner_restriction(spec: ClusterSpec, status: ContainerStatus) -> Restriction | None:
     """Return why the files of a container's image lack their owners."""
-    from pybernetes.services.nodeagent.images.store import Store, has_owners
+    from pybernetes.engine.images.store import Store, has_owners
 
     if not spec.is_rootless_full:
         return Restriction("without --full, an image's files lose their owners", USE_FULL)

@@ -17,6 +17,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component import yaml_text
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.run import Service, run
+from pybernetes.engine.host import user_namespace
 from pybernetes.linux.files import replace_file
 from pybernetes.rules.host_ports import Claim
 from pybernetes.services.nodeagent.app import start
@@ -24,7 +25,6 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import settings_of
 from pybernetes.services.nodeagent.core.pods.mirrors import mirrors
 from pybernetes.services.nodeagent.core.pods.status import status_patch
-from pybernetes.services.nodeagent.host import user_namespace
 from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
 from pybernetes.tasks import TaskGroup

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from contextlib import closing
 from pathlib import Path
 
-from pybernetes.services.nodeagent.runtime.process.logs import POLL_S
+from pybernetes.engine.logs import POLL_S
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
 
 from ..logs import Reader

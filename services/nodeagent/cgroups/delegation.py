@@ -10,11 +10,10 @@ import re
 from pathlib import Path
 from typing import Final
 
+from pybernetes.engine.host.user_namespace import host_ids
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
-
-from ..host.user_namespace import host_ids
 
 MOUNT: Final = Path("/sys/fs/cgroup")
 LEAF: Final = "init"

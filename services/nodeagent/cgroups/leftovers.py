@@ -9,10 +9,10 @@ import re
 from contextlib import suppress
 from typing import Final
 
+from pybernetes.engine.host.folders import EXCLUSIVE, SHARED, lock
 from pybernetes.logs import get_logger
 
 from ..core.resources.groups import PODS, Values
-from ..host.folders import EXCLUSIVE, SHARED, lock
 from .hierarchy import Hierarchy
 
 ROOT: Final = re.compile(r"pybernetes-.+-[0-9a-f]{10}")

@@ -16,10 +16,12 @@ from typing import Any, Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
 from pybernetes.contracts import node_size
+from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.linux.machine import meminfo
 from pybernetes.logs import get_logger
 from pybernetes.machinery import host_restrictions
 from pybernetes.tasks import until_tick_s
+from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
 from ..core.node.report import memory_of
@@ -43,8 +45,6 @@ from ..core.resources.groups import (
     shares_of,
 )
 from ..core.resources.psi import Stalls
-from ..host.privileges import is_host_root
-from ..uninterrupted import in_thread
 from . import delegation, leftovers
 from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable, find
 

@@ -18,12 +18,12 @@ from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.tasks import TaskGroup
+from pybernetes.uninterrupted import in_thread
 
 from ..core.devices import allocation, cdi
 from ..core.devices.allocation import Allocation, Request
 from ..core.pods.environment import ConfigError
 from ..runtime.protocol import Rejected, StartError
-from ..uninterrupted import in_thread
 from .plugin_rpc import Plugin, PluginError, Registration
 
 PLUGIN_GRACE_S: Final = 300.0

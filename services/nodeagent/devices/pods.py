@@ -20,6 +20,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.rules import device_claims
 from pybernetes.tasks import TaskGroup
+from pybernetes.uninterrupted import in_thread
 
 from ..boundaries import restarted
 from ..config import Config
@@ -27,7 +28,6 @@ from ..core.devices import cdi
 from ..core.devices.health import UNKNOWN, DeviceKey, Health, PreparedDevice, statuses
 from ..core.devices.requests import requests
 from ..core.pods.environment import ConfigError
-from ..uninterrupted import in_thread
 from .drivers import Drivers
 from .plugin_socket import PluginSocket
 from .slices import PublishedSlices

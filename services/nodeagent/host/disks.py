@@ -5,9 +5,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.engine.host.usage import Usage, of_directory
 
 from ..core.resources.storage import Disk, DiskUsage
-from .usage import Usage, of_directory
 
 
 def disk_of(path: Path) -> Disk:

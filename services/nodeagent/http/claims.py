@@ -6,12 +6,12 @@ from contextlib import suppress
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.rules import volumes
+from pybernetes.uninterrupted import in_thread
 
 from ..core.http.families import text_of
 from ..core.http.volume_metrics import VolumeCapacity, volume_metrics
 from ..core.pods.observed import Observed
 from ..runtime.protocol import ContainerRuntime
-from ..uninterrupted import in_thread
 
 PvcKey = tuple[str, str]
 """A PVC's namespace and name."""

@@ -15,8 +15,8 @@ from urllib.parse import quote
 
 from pybernetes.machinery import timestamps
 from pybernetes.transport.http.reply import Reply
+from pybernetes.uninterrupted import in_thread
 
-from ..uninterrupted import in_thread
 from .responses import TEXT_TYPE, Response, text_response
 
 LOGS: Final = Path("/var/log")

@@ -10,6 +10,7 @@ from typing import Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
 from ..core.images.garbage import Disk, Policy, removable, surplus_bytes
@@ -18,7 +19,6 @@ from ..core.pods.observed import Image
 from ..host import log_links
 from ..host.disks import disk_of
 from ..runtime.protocol import ContainerRuntime
-from ..uninterrupted import in_thread
 
 GC_PERIOD_S: Final = 300.0
 """The interval between image garbage collections. Source: ImageGCPeriod."""

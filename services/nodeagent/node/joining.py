@@ -30,10 +30,10 @@ from pybernetes.formats import yaml_values
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.tasks import TaskGroup
+from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
 from ..core.node.certificates import CLIENT, SERVING, Purpose, request_tree, rotation_deadline
-from ..uninterrupted import in_thread
 from .csr_client import BootstrapTokenClient, CsrClient
 from .key_files import KeyFiles, write
 

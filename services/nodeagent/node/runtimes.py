@@ -6,18 +6,18 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.component.clock import Clock
+from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux import IS_LINUX
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups, open_groups
 from ..config import Config
 from ..core.node.settings import Settings
 from ..host import log_links
-from ..host.privileges import is_root
 from ..runtime.choice import RuntimeChoice, record_runtime, recorded_runtime
 from ..runtime.detect import DETECT_TIMEOUT_S, START_TIMEOUT_S, detect_runtime
 from ..runtime.protocol import ContainerRuntime, EndPods, remove_pods
-from ..uninterrupted import in_thread
 from ..volumes import files as volumes
 from .settings import read
 from .stopping import stop_pods

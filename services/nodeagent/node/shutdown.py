@@ -14,13 +14,13 @@ from typing import Final
 
 from pybernetes.client.events import EventRecorder
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
 from ..core.node.settings import Settings
 from ..core.node.shutdown import FAULT, REJECTION, groups, periods, pod_failure
 from ..core.pods.admission import is_terminal
 from ..pods.manager import PodManager
-from ..uninterrupted import in_thread
 from .heartbeat import Heartbeat
 
 SYSTEMD: Final = Path("/run/systemd/system")

@@ -2,11 +2,11 @@
 
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups
 from ..core.resources.groups import resources_of
 from ..runtime.protocol import ContainerRuntime
-from ..uninterrupted import in_thread
 
 SYSTEMD_DRIVER = "the runtime uses the systemd cgroup driver; use cgroupfs, or --runtime process"
 ENGINE_ON_V1 = "on cgroup v1 that needs --runtime process"

@@ -15,6 +15,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.linux import machine
 from pybernetes.linux.pids import read_proc_file
 from pybernetes.primitives.cached import cached_property
+from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups
 from ..config import Config
@@ -27,7 +28,6 @@ from ..core.resources.summary import Container, Node, PodMeasurements, node_stat
 from ..core.resources.traffic import network_of
 from ..host.disks import disk_of, empty_dirs_usage
 from ..runtime.protocol import ContainerRuntime
-from ..uninterrupted import in_thread
 from ..volumes import files
 from .meter import Measurement, Meter, ObservedLookup
 

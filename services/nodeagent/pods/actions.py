@@ -12,6 +12,7 @@ from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
+from pybernetes.uninterrupted import in_thread
 
 from ..boundaries import contained, restarted
 from ..cgroups.pods import PodGroups
@@ -43,7 +44,6 @@ from ..runtime.protocol import (
     SandboxConfig,
     StartError,
 )
-from ..uninterrupted import in_thread
 from ..volumes import files
 from ..volumes.pods import PodVolumes
 from . import env_files, hooks, mount_points, resolv_conf, termination

@@ -9,11 +9,11 @@ from pybernetes.component import yaml_text
 from pybernetes.linux.directory_watcher import DirectoryWatcher
 from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Json
+from pybernetes.uninterrupted import in_thread
 
 from ..boundaries import raise_if_exhausted
 from ..config import Config
 from ..core.node.settings import Settings
-from ..uninterrupted import in_thread
 
 FILE_BYTES_MAX = 10 << 20
 """Maximum size of a manifest file. Source: kubelet's maxConfigLength."""

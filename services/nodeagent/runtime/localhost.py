@@ -10,8 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from pybernetes.linux.libc import checked, libc
-
-from ..uninterrupted import in_own_thread
+from pybernetes.uninterrupted import in_own_thread
 
 CLONE_NEWNET = 0x40000000
 FAMILIES = {"127.0.0.1": socket.AF_INET, "::1": socket.AF_INET6}

@@ -14,14 +14,14 @@ from dataclasses import field
 from pathlib import Path
 from typing import Protocol
 
+from pybernetes.engine.core.logins import Login
+from pybernetes.engine.logs import LogLine as LogLine
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 
-from ..core.images.pull_credentials import Login
 from ..core.pods.observed import Handler, Image, Limits, Observed
 from ..core.pods.security import Security
 from ..core.resources.storage import Storage
-from .process.logs import LogLine as LogLine
 
 OnChange = Callable[[str], None]
 """Called with the UID of a pod whose state has changed."""

@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
-from ..core.images.pull_credentials import Login, key_of, matching
-from ..core.images.references import Reference, is_loaded, parse
+from pybernetes.engine.core.logins import Login, key_of, matching
+from pybernetes.engine.core.references import Reference, is_loaded, parse
+from pybernetes.engine.images.docker_login import DockerLogin
+
 from ..core.pods.observed import Image
-from ..images.docker_login import DockerLogin
 from .protocol import ContainerConfig, EmitEvent, StartError
 
 MILLI = 1000

@@ -7,9 +7,9 @@ from pybernetes.component import yaml_text
 from pybernetes.component.config import ConfigError
 from pybernetes.linux.directory_watcher import DirectoryWatcher
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import in_thread
 
 from ..core.simulated.settings import Settings, settings_of
-from ..uninterrupted import in_thread
 
 log = get_logger("settings")
 

@@ -12,9 +12,10 @@ import stat
 from collections.abc import Iterable, Set
 from pathlib import Path
 
+from pybernetes.engine.host import user_namespace
+from pybernetes.engine.host.privileges import is_root
+
 from ..core.volumes.kinds import File
-from ..host import user_namespace
-from ..host.privileges import is_root
 from .ownership import set_group
 
 DIRECTORY_MODE = 0o755

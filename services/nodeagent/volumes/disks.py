@@ -9,10 +9,11 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
+from pybernetes.engine.host.privileges import is_host_root
+from pybernetes.uninterrupted import finish, in_thread
+
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Local, Remote
-from ..host.privileges import is_host_root
-from ..uninterrupted import finish, in_thread
 from . import ownership, remote
 
 DEFAULT_TYPE: Final = "ext4"

@@ -16,6 +16,8 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
+from pybernetes.engine.host import directories, user_namespace, volume_owners
+from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux.files import O_PATH, path_of
 from pybernetes.machinery.host_restrictions import format_needs_root
 
@@ -24,10 +26,9 @@ from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
-from ..host import log_links, mounting, user_namespace, volume_owners
-from ..host.privileges import is_root
+from ..host import log_links, mounting
 from ..runtime.protocol import BoundMount
-from . import atomic, directories, memory, ownership, paths, sub_paths
+from . import atomic, memory, ownership, paths, sub_paths
 
 MOUNTS, MESSAGES = "..mounts", "termination_messages"
 """Reserved directory names, which are not valid volume names."""

@@ -18,10 +18,10 @@ import msgspec
 from pybernetes.api.core_v1 import Pod
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery.errors import Internal, Unavailable
+from pybernetes.uninterrupted import in_thread
 
 from ..host import processes
 from ..runtime.protocol import ContainerRuntime
-from ..uninterrupted import in_thread
 
 RECORD: Final = "frozen.json"
 BUSY_S: Final = 30.0

@@ -4,10 +4,11 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from pybernetes.engine.host import user_namespace
 from pybernetes.linux.files import O_PATH
+from pybernetes.uninterrupted import in_own_thread
 
-from ..host import mounting, user_namespace
-from ..uninterrupted import in_own_thread
+from ..host import mounting
 from . import sub_paths
 
 

@@ -15,16 +15,16 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.contracts import local_volumes
+from pybernetes.engine.host import directories, folders
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
 from pybernetes.tasks import TaskGroup
+from pybernetes.uninterrupted import finish
 
 from ..config import Config
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Local
-from ..host import folders
-from ..uninterrupted import finish
-from . import directories, paths, provisioned
+from . import paths, provisioned
 from .freezer import Freezer
 
 WORKERS = 4

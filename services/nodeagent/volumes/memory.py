@@ -9,8 +9,9 @@ import shutil
 import threading
 from pathlib import Path
 
+from pybernetes.engine.host.privileges import is_root
+
 from ..host import mounting
-from ..host.privileges import is_root
 
 _lock = threading.Lock()
 

@@ -8,10 +8,9 @@ import os
 import stat
 from pathlib import Path
 
+from pybernetes.engine.host.privileges import is_root
+from pybernetes.engine.host.user_namespace import nearest_gid
 from pybernetes.linux.files import O_PATH, path_of
-
-from ..host.privileges import is_root
-from ..host.user_namespace import nearest_gid
 
 READ_BITS, WRITE_BITS = 0o440, 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"

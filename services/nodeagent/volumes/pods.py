@@ -10,7 +10,10 @@ from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
+from pybernetes.engine.host import directories
+from pybernetes.engine.host.privileges import is_root
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
 from ..core.images.pull_secrets import logins_of
@@ -21,10 +24,8 @@ from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, la
 from ..core.volumes.mounts import devices, mounts
 from ..core.volumes.pvc import setup_error
 from ..host import mounting
-from ..host.privileges import is_root
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
-from ..uninterrupted import in_thread
-from . import directories, files, layers, ownership, paths, provisioned, remote
+from . import files, layers, ownership, paths, provisioned, remote
 from .csi.driver import Driver
 from .csi.mounter import CsiMounter
 from .csi.registry import Registry

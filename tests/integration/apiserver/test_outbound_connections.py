@@ -23,10 +23,10 @@ from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.component.rpc import channel as rpc_channel
 from pybernetes.component.rpc.transports import Pair
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images.registry import registry_of
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.apiserver.backends.webhooks.client import Webhooks
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images.registry import registry_of
 from tests.support.http_server import Handler, HttpServer
 
 HOST = "outside.test"

@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import subordinate_data
+from pybernetes.engine.host import volume_owners
+from pybernetes.engine.images.load import load
+from pybernetes.engine.images.store import Store
+from pybernetes.engine.shim.traced.layers import assemble
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.services.nodeagent.host import mounting, volume_owners
-from pybernetes.services.nodeagent.images.store import Store
+from pybernetes.services.nodeagent.host import mounting
 from pybernetes.services.nodeagent.runtime.process import images
-from pybernetes.services.nodeagent.runtime.process.load import load
-from pybernetes.services.nodeagent.runtime.process.shim.traced.layers import assemble
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from pybernetes.services.nodeagent.volumes import layers as overlays
 from tests.support.image_layers import Entry, archive, folder, image, layer

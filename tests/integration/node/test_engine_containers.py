@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.engine.core.logins import Login
 from pybernetes.services.nodeagent.core.images.garbage import Policy, removable
-from pybernetes.services.nodeagent.core.images.pull_credentials import Login
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.pods.security import Security
 from pybernetes.services.nodeagent.host import mounting

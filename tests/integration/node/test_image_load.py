@@ -12,7 +12,7 @@ import pytest
 
 from pybernetes.cli.main import main
 from pybernetes.cluster.spec import ClusterSpec, save
-from pybernetes.services.nodeagent.images.store import Store
+from pybernetes.engine.images.store import Store
 from tests.support.image_layers import (
     ARCHITECTURE,
     OCI,

@@ -14,12 +14,12 @@ from threading import Event
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images.manifests import ImageError
-from pybernetes.services.nodeagent.core.images.pull_credentials import Login
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images import registry
-from pybernetes.services.nodeagent.images.pull import Puller
-from pybernetes.services.nodeagent.images.store import Store, StoredImage
+from pybernetes.engine.core.logins import Login
+from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images import registry
+from pybernetes.engine.images.pull import Puller
+from pybernetes.engine.images.store import Store, StoredImage
 from tests.support.image_layers import (
     OCI,
     Entry,
@@ -375,9 +375,9 @@ async def test_image_without_layers_gets_an_empty_layer(
 PULL = """
 import asyncio, sys
 from pathlib import Path
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images.pull import Puller
-from pybernetes.services.nodeagent.images.store import Store
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images.pull import Puller
+from pybernetes.engine.images.store import Store
 store = Store(Path(sys.argv[1]))
 store.open()
 asyncio.run(Puller(store, "x86_64").pull(parse(sys.argv[2]), ()))

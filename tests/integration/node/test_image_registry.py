@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images.manifests import ImageError
-from pybernetes.services.nodeagent.core.images.pull_credentials import Login
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images.pull import Puller
-from pybernetes.services.nodeagent.images.store import Store
+from pybernetes.engine.core.logins import Login
+from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images.pull import Puller
+from pybernetes.engine.images.store import Store
 from pybernetes.testing.ports import free_port
 from tests.support.image_layers import Entry, folder, layer
 from tests.support.waiting import until

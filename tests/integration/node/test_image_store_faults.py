@@ -24,11 +24,11 @@ from typing import NoReturn
 import pytest
 
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.engine.core.manifests import layer_names
+from pybernetes.engine.host import folders
+from pybernetes.engine.images import archives, location
+from pybernetes.engine.images.store import Store, layer_name
 from pybernetes.operations.images import load_image, prune_images, remove_images
-from pybernetes.services.nodeagent.core.images.manifests import layer_names
-from pybernetes.services.nodeagent.host import folders
-from pybernetes.services.nodeagent.images import archives, location
-from pybernetes.services.nodeagent.images.store import Store, layer_name
 from tests.support.image_layers import Entry, archive, digest_of, layer
 from tests.support.waiting import until
 

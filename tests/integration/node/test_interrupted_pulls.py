@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.host import folders
-from pybernetes.services.nodeagent.images import add, layer_store, layers, store
-from pybernetes.services.nodeagent.images.pull import Puller
-from pybernetes.services.nodeagent.images.store import Store, StoredImage
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.host import folders
+from pybernetes.engine.images import add, layer_store, layers, store
+from pybernetes.engine.images.pull import Puller
+from pybernetes.engine.images.store import Store, StoredImage
 from tests.support.image_layers import Entry, image, layer
 from tests.support.image_registry import ImageRegistry
 from tests.support.interruptions import cancelled_at, changes_of, killed_at

@@ -47,7 +47,7 @@ with tempfile.TemporaryDirectory() as name:
 SWITCH_USER_SCRIPT = """
 import asyncio, json, pathlib, shutil, sys, tempfile
 from pybernetes.linux.pids import gone
-from pybernetes.services.nodeagent.runtime.process.shims import ShimServer
+from pybernetes.engine.shims import ShimServer
 
 async def main(directory):
     layer, run = directory / "layers" / "only", directory / "run"

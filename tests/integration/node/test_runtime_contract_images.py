@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images.pull_credentials import Login
+from pybernetes.engine.core.logins import Login
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from tests.support.image_layers import Entry, busybox, folder, image, layer
 from tests.support.image_registry import ImageRegistry

@@ -12,13 +12,12 @@ import pytest
 from pybernetes.cli.main import main
 from pybernetes.cluster.spec import ClusterSpec, save
 from pybernetes.component.clock import FakeClock, SystemClock
-from pybernetes.services.nodeagent.core.images.manifests import ImageError
-from pybernetes.services.nodeagent.core.images.pull_credentials import Login
+from pybernetes.engine.core.logins import Login
+from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.images import load, location
+from pybernetes.engine.images.store import Store
 from pybernetes.services.nodeagent.core.node.settings import Settings
-from pybernetes.services.nodeagent.images import location
-from pybernetes.services.nodeagent.images.store import Store
 from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
-from pybernetes.services.nodeagent.runtime.process import load
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
 from tests.support import one_node

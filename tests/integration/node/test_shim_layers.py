@@ -9,14 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.engine.shims import RUN, SERVE, ShimServer, kill_run, shims
 from pybernetes.linux.pids import gone
-from pybernetes.services.nodeagent.runtime.process.shims import (
-    RUN,
-    SERVE,
-    ShimServer,
-    kill_run,
-    shims,
-)
 
 BUSYBOX = shutil.which("busybox")
 PRINT_IDENTITY = "id -u; id -g; id -G; echo $HOME; cat /etc/motd; cat /etc/hosts; ls /hidden; pwd"

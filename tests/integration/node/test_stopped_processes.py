@@ -19,7 +19,7 @@ pytestmark = pytest.mark.invariant
 WRITERS = ("thread-1", "thread-2", "spawned", "daemon")
 PROGRAM = """
 import ctypes, os, subprocess, sys, threading, time
-from pybernetes.services.nodeagent.runtime.process.shim.traced import tracer
+from pybernetes.engine.shim.traced import tracer
 
 os.chdir(top := sys.argv[1])
 ctypes.CDLL(None).prctl(tracer.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # as a container's PID 1 is

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.images.store import Store
-from pybernetes.services.nodeagent.runtime.process.shim.traced import kernel
+from pybernetes.engine.images.store import Store
+from pybernetes.engine.shim.traced import kernel
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from tests.support.gvisor import AS_NOBODY
 from tests.support.image_layers import Entry, folder, image, layer, link

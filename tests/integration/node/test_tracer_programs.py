@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.engine.shim.traced import layers, tracer
 from pybernetes.linux.pids import exit_descriptor
-from pybernetes.services.nodeagent.runtime.process.shim.traced import layers, tracer
 from tests.support.local_cluster import run
 
 DRIVER = f"""

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.host import folders
-from pybernetes.services.nodeagent.images.location import PRIVATE, VARIABLE
+from pybernetes.engine.host import folders
+from pybernetes.engine.images.location import PRIVATE, VARIABLE
 
 FOR_ALL_USERS = 0o1777
 MOUNTS = Path("/proc/self/mounts")

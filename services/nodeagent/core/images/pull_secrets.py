@@ -4,9 +4,8 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from pybernetes.engine.core.logins import Login, by_registry, key_of
 from pybernetes.formats.go_json import fields
-
-from .pull_credentials import Login, by_registry, key_of
 
 
 def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, ...]]:

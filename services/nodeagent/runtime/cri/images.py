@@ -6,10 +6,10 @@ from pathlib import Path
 
 import grpc
 
+from pybernetes.engine.core.logins import Login
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.rpc.cri import v1_pb2_grpc as pb_grpc
 
-from ...core.images.pull_credentials import Login
 from ...core.pods.observed import Image
 from ..protocol import ContainerConfig, StartError
 from ..pulling import reference_of

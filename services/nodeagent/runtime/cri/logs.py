@@ -10,13 +10,13 @@ from itertools import pairwise
 from pathlib import Path
 from shutil import rmtree
 
+from pybernetes.engine.logs import POLL_S, LogReader
 from pybernetes.rpc.cri import v1_pb2 as pb
 
 from ...core.node.settings import Settings
 from ...core.resources.storage import Storage
 from ...host import log_links
 from ...host.disks import files_usage
-from ..process.logs import POLL_S, LogReader
 from ..protocol import LogLine
 from .client import CALL_TIMEOUT_S, CriClient, RpcError
 from .messages import LOG, POD

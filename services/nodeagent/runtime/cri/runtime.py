@@ -19,13 +19,13 @@ from pybernetes.component.clock import Clock
 from pybernetes.linux.pids import gone
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.tasks import TaskGroup
+from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
 from ...host import log_links
-from ...uninterrupted import finish, in_thread
 from ..container_process import send_signal
 from ..oom import attainable
 from ..process import network as bridges

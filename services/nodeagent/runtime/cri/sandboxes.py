@@ -10,11 +10,11 @@ from pathlib import Path
 
 from pybernetes.linux.netlink import Netlink
 from pybernetes.rpc.cri import v1_pb2 as pb
+from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
 from ...core.pods.observed import Sandbox
 from ...core.pods.sysctls import PING_GROUPS, normalize
-from ...uninterrupted import finish, in_thread
 from .. import localhost
 from ..container_process import network_namespace
 from ..process import network as bridges

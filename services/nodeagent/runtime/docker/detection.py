@@ -12,10 +12,10 @@ from typing import Any
 
 import aiohttp
 
+from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux.pids import read_proc_file
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ...host.privileges import is_root
 from ..choice import NO_ENGINE, OR_PROCESS, RuntimeChoice
 from .engine import Docker, DockerError, UnusableEngine, address_of, connect
 

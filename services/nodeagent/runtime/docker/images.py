@@ -10,10 +10,11 @@ from typing import Any
 import aiohttp
 import orjson
 
-from ...core.images.manifests import ImageError
-from ...core.images.pull_credentials import Login
+from pybernetes.engine.core.logins import Login
+from pybernetes.engine.core.manifests import ImageError
+from pybernetes.uninterrupted import in_thread
+
 from ...core.pods.observed import Image
-from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, StartError
 from ..pulling import reference_of
 from . import pause
@@ -85,8 +86,8 @@ class DockerImages:
 
     async def unpack(self, id: str, directory: Path) -> Sequence[Path]:
         """Export an image and unpack it, once; return its layers. Raises StartError."""
-        from ...images.archives import load  # imported lazily: few nodes need it
-        from ...images.store import Store
+        from pybernetes.engine.images.archives import load  # imported lazily: few nodes need it
+        from pybernetes.engine.images.store import Store
 
         store, name = Store(directory), f"localhost/volume:{id.partition(':')[2]}"
         await in_thread(store.open, may_share=False)

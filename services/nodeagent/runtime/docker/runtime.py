@@ -17,6 +17,7 @@ import orjson
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
 from ...core.node.settings import Settings
@@ -24,7 +25,6 @@ from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ...core.resources.storage import DiskUsage, Storage
 from ...host import log_links
 from ...host.disks import files_usage
-from ...uninterrupted import finish, in_thread
 from ..container_process import with_verified_pid
 from ..detect import START_TIMEOUT_S, detect_runtime
 from ..process import network

@@ -6,9 +6,10 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from pybernetes.uninterrupted import finish, in_thread
+
 from ...config import Config
 from ...core.pods.observed import Sandbox
-from ...uninterrupted import finish, in_thread
 from .. import localhost
 from ..container_process import network_namespace
 from ..process import network

@@ -5,12 +5,13 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any, Final
 
+from pybernetes.engine.seccomp import compiled, runtime_default
+
 from ...config import Config
 from ...core.pods.capabilities import numbers
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED
 from ..protocol import ContainerConfig, SandboxConfig, StartError
 from ..refusals import granted_capabilities, refuse_apparmor, refuse_root, seccomp_text
-from .seccomp import compiled, runtime_default
 
 PROFILES: Final = Path("/sys/kernel/security/apparmor/profiles")
 ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from pybernetes.engine.runs import RunFiles, is_of_this_boot, read_record, write_record
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
@@ -32,7 +33,6 @@ from ...core.pods.observed import (
 from ...core.resources.storage import SHARED, Storage
 from ...host.disks import directory_usage, files_usage
 from ..sandbox_files import ETC
-from .runs import RunFiles, is_of_this_boot, read_record, write_record
 
 KEPT_RUNS = 2
 """The newest run and the one before, for `kubectl logs --previous`."""

@@ -13,26 +13,26 @@ from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
+from pybernetes.engine.core.configuration import STANDARD_PATH, anonymous_volumes, arguments
+from pybernetes.engine.core.logins import Login, matching
+from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.core.references import Reference
+from pybernetes.engine.images.store import DamagedImage, Store, StoredImage
 from pybernetes.logs import get_logger
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.uninterrupted import in_thread
 
 from ...config import Config
-from ...core.images.configuration import STANDARD_PATH, anonymous_volumes, arguments
-from ...core.images.manifests import ImageError
-from ...core.images.pull_credentials import Login, matching
 from ...core.images.pull_secrets import may_use
-from ...core.images.references import Reference
 from ...core.images.sources import NEVER, mirrors, wants_image
 from ...core.pods.observed import Image
 from ...host import private_dirs
-from ...images.store import DamagedImage, Store, StoredImage
-from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, EmitEvent, StartError
 from ..pulling import Pulls, reference_of
 
 if TYPE_CHECKING:
-    from ...images.pull import Puller
+    from pybernetes.engine.images.pull import Puller
 
 QUICK_ENTRIES_MAX = 1000
 """An image with more files is checked after its container's start, which it would delay."""
@@ -202,7 +202,7 @@ class LocalImages:
 
     @cached_property
     def _puller(self) -> "Puller":
-        from ...images.pull import Puller  # its HTTP client takes 100 ms to import
+        from pybernetes.engine.images.pull import Puller  # its HTTP client takes 100 ms to import
 
         return Puller(self.store, platform.machine(), self._insecure, self._mirrors)
 

@@ -3,9 +3,9 @@
 import os
 from typing import Final
 
+from pybernetes.engine.host.privileges import can_switch_users, is_host_root, is_root
 from pybernetes.machinery.host_restrictions import Restriction, format_needs_root, format_waiting
 
-from ...host.privileges import can_switch_users, is_host_root, is_root
 from ..protocol import BoundMount, ContainerConfig, StartError
 
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"

@@ -19,10 +19,10 @@ from pathlib import Path
 from pybernetes.linux.libc import checked, libc
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
+from pybernetes.uninterrupted import in_own_thread
 
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
-from ...uninterrupted import in_own_thread
 
 CLONE_NEWNET = 0x40000000
 MS_BIND = 4096

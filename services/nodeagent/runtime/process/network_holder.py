@@ -18,12 +18,13 @@ from typing import Any, NoReturn
 
 import orjson
 
+from pybernetes.engine.host import restrictions
+from pybernetes.engine.shim import system, users
 from pybernetes.linux import rootless_network as protocol
 from pybernetes.linux.netlink import Netlink
 
 from ..localhost import socket_inside
-from . import namespaces, network
-from .shim import system, users
+from . import network
 
 BACKLOG = 1_024
 
@@ -40,7 +41,7 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
 
     The caller has one thread. Raises Forbidden, OSError.
     """
-    if restriction := namespaces.restriction(network=True):
+    if restriction := restrictions.restriction(network=True):
         raise Forbidden(restriction)
     _step("cannot create a user namespace", users.enter_own)
     kinds = system.CLONE_NEWNET | system.CLONE_NEWNS

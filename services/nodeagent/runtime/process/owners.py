@@ -14,13 +14,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ...core.images.manifests import ImageError
-from ...host import folders, user_namespace, volume_owners
-from ...host.user_namespace import Ids
-from ...images.store import Store, has_owners
-from ...uninterrupted import in_thread
+from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.host import folders, user_namespace, volume_owners
+from pybernetes.engine.host.user_namespace import Ids
+from pybernetes.engine.images.store import Store, has_owners
+from pybernetes.engine.shim import identity, system
+from pybernetes.uninterrupted import in_thread
+
 from ..protocol import BoundMount, StartError
-from .shim import identity, system
 
 ROOT = Ids(0, 0)
 
@@ -60,7 +61,7 @@ async def adapt(
         for volume in sorted(volumes):
             await in_thread(folders.run_as_root, "convert", volume, *old, *new)
         if needs_copy:
-            from ...images.layers import ensure_copy  # rarely needed
+            from pybernetes.engine.images.layers import ensure_copy  # rarely needed
 
             spec["layers"] = [
                 str(await ensure_copy(store, each.name, new, locks)) for each in layers

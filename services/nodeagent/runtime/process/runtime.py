@@ -18,10 +18,20 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.timers import MovableClock
+from pybernetes.engine.attach import ProcessAttach, attach
+from pybernetes.engine.exec import ProcessExec, start_exec
+from pybernetes.engine.host import user_namespace
+from pybernetes.engine.host.folders import remove
+from pybernetes.engine.host.privileges import is_host_root
+from pybernetes.engine.logs import read_log
+from pybernetes.engine.runs import RunFiles
+from pybernetes.engine.shims import ENTER, ShimServer, kill_run, kill_unfinished, shims
+from pybernetes.engine.stopping import ignores_stop_signal, number_of, stop
 from pybernetes.linux import high_ports
 from pybernetes.linux.pids import exit_descriptor, terminate
 from pybernetes.linux.rootless_network import RootlessNetwork, failure
 from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.uninterrupted import finish, in_thread
 
 from ...cgroups.pods import PodGroups
 from ...config import Config
@@ -29,10 +39,7 @@ from ...core.images.sources import NEVER
 from ...core.node.settings import Settings
 from ...core.pods.observed import Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
-from ...host import log_links, user_namespace
-from ...host.folders import remove
-from ...host.privileges import is_host_root
-from ...uninterrupted import finish, in_thread
+from ...host import log_links
 from .. import localhost
 from ..protocol import (
     ContainerConfig,
@@ -47,17 +54,11 @@ from ..protocol import (
     remove_pods,
 )
 from . import network, owners, rootless
-from .attach import ProcessAttach, attach
-from .exec import ProcessExec, start_exec
 from .files import PodFiles, record_limits
 from .images import LocalImages
-from .logs import read_log
 from .modes import refuse
-from .runs import RunFiles
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
-from .shims import ENTER, ShimServer, kill_run, kill_unfinished, shims
 from .spec import spec_of
-from .stopping import ignores_stop_signal, number_of, stop
 
 SHIM_START_TIMEOUT_S = 20
 

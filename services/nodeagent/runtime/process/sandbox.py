@@ -9,10 +9,11 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from pybernetes.engine.host import user_namespace
 from pybernetes.machinery.host_restrictions import format_needs_root
 
 from ...core.pods.sysctls import namespace_of, normalize
-from ...host import mounting, user_namespace
+from ...host import mounting
 from ..protocol import SandboxConfig
 from .files import PodFiles
 from .network import in_namespaces, unshare_to

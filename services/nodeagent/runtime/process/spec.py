@@ -4,12 +4,12 @@ import os
 from dataclasses import asdict
 from typing import Any, Final
 
+from pybernetes.engine.core.configuration import STANDARD_PATH
+from pybernetes.engine.host import user_namespace
 from pybernetes.machinery.host_restrictions import USE_FULL, Restriction, format_needs_root
 
 from ...config import Config
-from ...core.images.configuration import STANDARD_PATH
 from ...core.node.settings import Settings
-from ...host import user_namespace
 from ..protocol import ContainerConfig, StartError
 from .confinement import confinement
 from .host_view import host_view

@@ -26,6 +26,7 @@ from pybernetes.linux.files import replace_file
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.csi import v1_pb2 as pb
+from pybernetes.uninterrupted import in_thread
 
 from ...config import Config
 from ...core.pods.environment import ConfigError, TokenKey
@@ -35,7 +36,6 @@ from ...core.volumes.kinds import Csi
 from ...core.volumes.written import TOKEN_LIFETIME_S
 from ...host import mounting
 from ...runtime.protocol import Rejected
-from ...uninterrupted import in_thread
 from .. import files, ownership
 from ..tokens import request
 from .driver import Driver

@@ -11,10 +11,10 @@ import msgspec
 import pytest
 
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.engine.host import trees
+from pybernetes.engine.host.trees import Data, Entry
+from pybernetes.engine.images.layers import UNPACK
 from pybernetes.operations.backup import images, parts
-from pybernetes.services.nodeagent.host import trees
-from pybernetes.services.nodeagent.host.trees import Data, Entry
-from pybernetes.services.nodeagent.images.layers import UNPACK
 
 NAMES = (b"a", b"-rf", b"two words", b"new\nline", b"\xff\xfe", b"x" * 255, "é".encode(), b"...")
 KINDS = ("file", "file", "sparse", "directory", "directory", "symlink", "hard link", "fifo")
@@ -96,8 +96,8 @@ def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) ->
 
 COPY_AS_OWNER = """
 import os, pathlib
-from pybernetes.services.nodeagent.host import trees
-from pybernetes.services.nodeagent.runtime.process.shim import confine
+from pybernetes.engine.host import trees
+from pybernetes.engine.shim import confine
 confine.drop_now(())
 trees.write(pathlib.Path("b"), trees.read(pathlib.Path("a"), os.listdir("a")))
 """

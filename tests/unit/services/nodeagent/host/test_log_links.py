@@ -3,9 +3,9 @@
 from pathlib import Path
 
 from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.engine.shim.log import Log
 from pybernetes.services.nodeagent.core.volumes.kinds import Host
 from pybernetes.services.nodeagent.host import log_links
-from pybernetes.services.nodeagent.runtime.process.shim.log import Log
 from pybernetes.services.nodeagent.volumes import paths
 
 

@@ -6,26 +6,18 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images import manifests
-from pybernetes.services.nodeagent.core.images.configuration import (
-    anonymous_volumes,
-    arguments,
-    configuration,
-)
+from pybernetes.engine.core import manifests
+from pybernetes.engine.core.configuration import anonymous_volumes, arguments, configuration
+from pybernetes.engine.core.logins import Login, key_of, matching
+from pybernetes.engine.core.manifests import Blob, ImageError
+from pybernetes.engine.core.references import is_loaded, parse
 from pybernetes.services.nodeagent.core.images.garbage import (
     Disk,
     Policy,
     removable,
     surplus_bytes,
 )
-from pybernetes.services.nodeagent.core.images.manifests import Blob, ImageError
-from pybernetes.services.nodeagent.core.images.pull_credentials import (
-    Login,
-    key_of,
-    matching,
-)
 from pybernetes.services.nodeagent.core.images.pull_secrets import logins_of, may_use
-from pybernetes.services.nodeagent.core.images.references import is_loaded, parse
 from pybernetes.services.nodeagent.core.images.sources import mirrors, wants_image
 from pybernetes.services.nodeagent.core.pods.observed import Image
 

@@ -10,6 +10,8 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.engine.seccomp import compiled, runtime_default
+from pybernetes.engine.stopping import number_of
 from pybernetes.services.nodeagent.core.pods.capabilities import (
     DEFAULT,
     NAMES,
@@ -18,8 +20,6 @@ from pybernetes.services.nodeagent.core.pods.capabilities import (
 )
 from pybernetes.services.nodeagent.core.pods.security import Security, security_of
 from pybernetes.services.nodeagent.runtime.process.sandbox import USERS, first_user
-from pybernetes.services.nodeagent.runtime.process.seccomp import compiled, runtime_default
-from pybernetes.services.nodeagent.runtime.process.stopping import number_of
 from tests.support.builders import pod_tree
 
 
@@ -101,7 +101,7 @@ def test_seccomp_default_applies_to_containers_that_name_no_profile(
 
 UNDER_PROFILE = """
 import ctypes, os, sys
-from pybernetes.services.nodeagent.runtime.process.shim import confine
+from pybernetes.engine.shim import confine
 libc = ctypes.CDLL(None, use_errno=True)
 libc.prctl(confine.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 confine.load(sys.argv[1])

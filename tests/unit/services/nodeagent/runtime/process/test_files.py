@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.engine.runs import RunFiles
 from pybernetes.linux.pids import start_time
 from pybernetes.services.nodeagent.core.resources.storage import SHARED
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
-from pybernetes.services.nodeagent.runtime.process.runs import RunFiles
 
 BOOT = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 

@@ -5,12 +5,12 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import in_thread
 
-from ..core.images import manifests
-from ..core.images.manifests import ImageError, Manifest
-from ..core.images.pull_credentials import Login, fingerprint, key_of
-from ..core.images.references import Reference
-from ..uninterrupted import in_thread
+from ..core import manifests
+from ..core.logins import Login, fingerprint, key_of
+from ..core.manifests import ImageError, Manifest
+from ..core.references import Reference
 from .add import add_image
 from .registry import ImageNotAccessible, RateLimited, Registry, is_loopback, registry_of
 from .store import Store, StoredImage, is_outdated

@@ -8,9 +8,9 @@ from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ...host.privileges import is_root
-from .shim import probe
-from .shim.system import CLONE_NEWNET
+from ..shim import probe
+from ..shim.system import CLONE_NEWNET
+from .privileges import is_root
 
 CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/kubernetes.io")
 
@@ -24,7 +24,7 @@ def restriction(*, network: bool) -> Restriction | None:
 
 def can_trace() -> bool:
     """Return whether containers that cannot get namespaces can run under a tracer."""
-    from .shim.traced import tracer  # few hosts need it
+    from ..shim.traced import tracer  # few hosts need it
 
     return tracer.is_allowed()
 

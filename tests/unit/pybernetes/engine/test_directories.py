@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.host import mounting, trees
-from pybernetes.services.nodeagent.volumes import directories
+from pybernetes.engine.host import directories, trees
+from pybernetes.services.nodeagent.host import mounting
 
 MIB = 1 << 20
 

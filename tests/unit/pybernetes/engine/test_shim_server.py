@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from pybernetes.services.nodeagent.runtime.process.shim.server import LENGTH, read_request
+from pybernetes.engine.shim.server import LENGTH, read_request
 
 TEXT = b'{"verb": "pause"}'
 REQUEST = LENGTH.pack(len(TEXT)) + TEXT

@@ -10,12 +10,12 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from ...core.images.manifests import ImageError
-from ...host import user_namespace
-from ...images import archives
-from ...images.store import Store
-from .namespaces import restriction
-from .shim import system, users
+from ..core.manifests import ImageError
+from ..host import user_namespace
+from ..host.restrictions import restriction
+from ..shim import system, users
+from . import archives
+from .store import Store
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
 

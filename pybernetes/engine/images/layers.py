@@ -16,11 +16,11 @@ from typing import Any
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
+from pybernetes.uninterrupted import in_thread
 
-from ..core.images.manifests import Blob, ImageError, layer_names
+from ..core.manifests import Blob, ImageError, layer_names
 from ..host.folders import DIRECTORY_FLAGS, run_as_root
 from ..host.user_namespace import Ids
-from ..uninterrupted import in_thread
 from .store import EMPTY_LAYER, Store, layer_name
 
 UNPACK = Path(__file__).with_name("unpack.py")

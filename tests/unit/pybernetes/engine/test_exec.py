@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from pybernetes.services.nodeagent.runtime.process.exec import start_exec
+from pybernetes.engine.exec import start_exec
 
 LOOPS = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 TERMINALS = pytest.mark.parametrize("terminals", [None, Path("/dev/ptmx")], ids=["pipes", "tty"])

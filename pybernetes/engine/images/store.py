@@ -18,7 +18,7 @@ from typing import Any
 from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.primitives.dataclass import dataclass
 
-from ..core.images.configuration import Configuration, configuration
+from ..core.configuration import Configuration, configuration
 from ..host import folders, user_namespace
 from . import location
 from .layer_store import LayerStore, kind, read_record, records

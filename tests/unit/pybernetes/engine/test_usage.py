@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from pybernetes.services.nodeagent.host.usage import of_directory
+from pybernetes.engine.host.usage import of_directory
 
 
 def test_directory_that_cannot_be_read_does_not_hide_the_rest(tmp_path: Path) -> None:

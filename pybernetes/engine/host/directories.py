@@ -17,8 +17,8 @@ import msgspec
 from pybernetes.linux import IS_LINUX
 from pybernetes.linux.files import sync_directory
 
-from ..host import folders, trees, usage, volume_owners
-from ..host.user_namespace import Ids
+from . import folders, trees, usage, volume_owners
+from .user_namespace import Ids
 
 
 def copy(source: Path, partial: Path, target: Path) -> None:
@@ -77,8 +77,8 @@ def _exit_with_agent() -> None:
 def main(*arguments: str) -> None:
     """Run a command; exit with the cause of a failure."""
     if IS_LINUX and os.geteuid() != 0:
-        from ..runtime.process.namespaces import restriction
-        from ..runtime.process.shim import users
+        from ..shim import users
+        from .restrictions import restriction
 
         if not restriction(network=False):  # without user namespaces, this user owns every file
             users.enter_own()

@@ -28,9 +28,9 @@ from pybernetes.component.trust import client_context
 from pybernetes.formats.go_json import fields, first_value
 from pybernetes.logs import get_logger
 
-from ..core.images.manifests import ACCEPTED, Blob, ImageError, digest_of
-from ..core.images.pull_credentials import Login
-from ..core.images.references import HUB, Reference
+from ..core.logins import Login
+from ..core.manifests import ACCEPTED, Blob, ImageError, digest_of
+from ..core.references import HUB, Reference
 
 HUB_HOST = f"registry-1.{HUB}"
 DOCUMENT_BYTES_MAX = 4 << 20

@@ -4,9 +4,10 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Any
 
-from ..core.images import manifests
-from ..core.images.manifests import Manifest
-from ..uninterrupted import in_thread
+from pybernetes.uninterrupted import in_thread
+
+from ..core import manifests
+from ..core.manifests import Manifest
 from .layers import Content, ensure
 from .store import Store, StoredImage
 

@@ -8,10 +8,10 @@ from contextlib import ExitStack
 
 import pytest
 
+from pybernetes.engine.core.references import parse
+from pybernetes.engine.images import docker_login
+from pybernetes.engine.images.docker_login import DockerLogin
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.services.nodeagent.core.images.references import parse
-from pybernetes.services.nodeagent.images import docker_login
-from pybernetes.services.nodeagent.images.docker_login import DockerLogin
 from pybernetes.services.nodeagent.runtime.process.images import LocalImages
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from tests.support.image_layers import image

@@ -4,11 +4,12 @@ import json
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images import manifests, pull_credentials, pull_secrets
-from pybernetes.services.nodeagent.core.images.configuration import Configuration, configuration
-from pybernetes.services.nodeagent.core.images.manifests import Blob, Manifest
-from pybernetes.services.nodeagent.core.images.pull_credentials import Login
-from pybernetes.services.nodeagent.core.images.references import parse
+from pybernetes.engine.core import logins, manifests
+from pybernetes.engine.core.configuration import Configuration, configuration
+from pybernetes.engine.core.logins import Login
+from pybernetes.engine.core.manifests import Blob, Manifest
+from pybernetes.engine.core.references import parse
+from pybernetes.services.nodeagent.core.images import pull_secrets
 
 BLOB = Blob(manifests.digest_of(b"{}"), 2)
 DESCRIPTOR = {"digest": BLOB.digest, "size": 2, "annotations": None, "unknown": 1}
@@ -50,11 +51,11 @@ def test_the_fields_of_an_image_config_may_be_null_or_have_another_case():
     ],
 )
 def test_a_credential_helper_may_omit_fields(output, logins):
-    assert pull_credentials.helper_logins(output) == logins
+    assert logins.helper_logins(output) == logins
 
 
 def test_docker_configs_may_have_null_members_and_another_case():
     auths = {"a.io": {"Username": "u", "Password": "p", "auth": None}, "b.io": None}
     data = json.dumps({"Auths": auths, "credsStore": "x", "credHelpers": {"a.io": None}}).encode()
     assert pull_secrets.logins_of([{".dockerconfigjson": data}]) == {"a.io": (Login("u", "p"),)}
-    assert pull_credentials.docker_config(data).helper_for(parse("a.io/app")) == ""
+    assert logins.docker_config(data).helper_for(parse("a.io/app")) == ""

@@ -15,9 +15,9 @@ from typing import IO, Any
 
 from pybernetes.primitives.dataclass import dataclass
 
-from ..core.images import manifests
-from ..core.images.manifests import Blob, ImageError, Manifest
-from ..core.images.references import parse
+from ..core import manifests
+from ..core.manifests import Blob, ImageError, Manifest
+from ..core.references import parse
 from .add import add_image
 from .store import Store
 from .unpack import CHUNK, decompress

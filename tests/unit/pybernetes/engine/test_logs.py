@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.runtime.process.logs import CHUNK_BYTES, LogReader
+from pybernetes.engine.logs import CHUNK_BYTES, LogReader
 
 
 class Writer:
@@ -137,7 +137,7 @@ def test_read_is_bounded_while_the_writer_continues(writer: Writer) -> None:
 def test_output_that_does_not_fit_on_the_disk_is_dropped_whole(tmp_path: Path) -> None:
     script = f"""
 import resource
-from pybernetes.services.nodeagent.runtime.process.shim.log import Log
+from pybernetes.engine.shim.log import Log
 log = Log({str(tmp_path / "log")!r}, 1000, 2)
 resource.setrlimit(resource.RLIMIT_FSIZE, (100, 1000))
 for line in (b"first", b"long" * 20, b"last", b"no room"):

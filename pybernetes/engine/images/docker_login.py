@@ -12,11 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from ..core.images import pull_credentials
-from ..core.images.pull_credentials import DockerConfig, Login
-from ..core.images.references import Reference
+from pybernetes.uninterrupted import in_thread
+
+from ..core import logins
+from ..core.logins import DockerConfig, Login
+from ..core.references import Reference
 from ..host.user_namespace import as_host_user
-from ..uninterrupted import in_thread
 
 HELPER_TIMEOUT_S, REAP_TIMEOUT_S = 30.0, 5.0
 OUTPUT_BYTES_MAX = 1 << 20
@@ -57,9 +58,9 @@ class DockerLogin:
 
     async def _logins(self, image: Reference) -> tuple[Login, ...]:
         config = await in_thread(read, self._path)
-        helper, server = config.helper_for(image), pull_credentials.helper_server(image)
-        if helper and (logins := await _ask_helper(helper, server)):
-            return logins
+        helper, server = config.helper_for(image), logins.helper_server(image)
+        if helper and (found := await _ask_helper(helper, server)):
+            return found
         try:
             return config.logins_for(image)
         except ValueError as error:
@@ -71,7 +72,7 @@ def read(path: Path) -> DockerConfig:
     try:
         if not path.is_file():
             raise LoginError(f"{path} is not a file; `docker login` creates Docker's config.json")
-        return pull_credentials.docker_config(path.read_bytes())
+        return logins.docker_config(path.read_bytes())
     except OSError as error:
         raise LoginError(f"{path}: {error.strerror}") from None
     except ValueError as error:
@@ -83,7 +84,7 @@ async def _ask_helper(helper: str, server: str) -> tuple[Login, ...]:
     try:
         code, output = await _run(helper, server)
         if code == 0:
-            return pull_credentials.helper_logins(output)
+            return logins.helper_logins(output)
         if output.strip() == NO_CREDENTIALS:
             return ()
         problem = f"exited with code {code}"

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.runtime.process.runs import RunFiles
-from pybernetes.services.nodeagent.runtime.process.stopping import ignores_stop_signal
+from pybernetes.engine.runs import RunFiles
+from pybernetes.engine.stopping import ignores_stop_signal
 from tests.support.waiting import until
 
 BLOCK = "s.pthread_sigmask(s.SIG_BLOCK, [s.SIGTERM])"

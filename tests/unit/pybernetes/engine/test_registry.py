@@ -4,11 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pybernetes.services.nodeagent.images.registry import (
-    RETRY_AFTER_MAX_S,
-    parameters_of,
-    retry_after_s,
-)
+from pybernetes.engine.images.registry import RETRY_AFTER_MAX_S, parameters_of, retry_after_s
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from pybernetes.services.nodeagent.runtime.process.shim.root import volume
-from pybernetes.services.nodeagent.runtime.process.shim.system import StartError
+from pybernetes.engine.shim.root import volume
+from pybernetes.engine.shim.system import StartError
 
 
 @pytest.mark.needs("root")

@@ -15,10 +15,10 @@ from pathlib import Path
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import gone, start_time
 from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.uninterrupted import in_thread
 
-from ...host.privileges import is_root
-from ...uninterrupted import in_thread
-from . import namespaces
+from .host import restrictions
+from .host.privileges import is_root
 from .runs import RunFiles
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
@@ -93,7 +93,7 @@ class ShimServer:
         # fork failed or the probe was killed; the container start will report any error
         if not response.isdigit():
             return None
-        restriction = namespaces.explain(int(response))
+        restriction = restrictions.explain(int(response))
         self._has_namespaces = restriction is None
         return restriction
 

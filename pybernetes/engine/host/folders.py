@@ -17,7 +17,7 @@ from pybernetes.linux.libc import checked, libc
 
 SHARED, EXCLUSIVE = fcntl.LOCK_SH, fcntl.LOCK_EX
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
-PROGRAM = (sys.executable, "-P", "-m", "pybernetes.services.nodeagent.volumes.directories")
+PROGRAM = (sys.executable, "-P", "-m", "pybernetes.engine.host.directories")
 
 
 def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:

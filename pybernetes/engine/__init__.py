@@ -1,0 +1,1 @@
+"""The container engine: stores images and runs containers."""

@@ -1,0 +1,1 @@
+"""Image references, manifests, configs and logins. Pure."""
