@@ -9,7 +9,7 @@ import shutil
 from typing import Final
 
 from pybernetes.engine.host import restrictions, user_namespace
-from pybernetes.engine.shim import users
+from pybernetes.linux import users
 from pybernetes.machinery.host_restrictions import RESTART, Restriction
 from pybernetes.services.nodeagent.cgroups import delegation
 

@@ -20,7 +20,7 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
     if os.geteuid() == 0 or not (volumes or records):
         return None
     from pybernetes.engine.host.volume_owners import has_real_ids
-    from pybernetes.engine.shim.users import subordinate_ids
+    from pybernetes.linux.users import subordinate_ids
 
     owners: set[int] = set()
     has_files = False

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.linux import mounting
 from pybernetes.linux.pids import read_proc_file
-from pybernetes.services.nodeagent.host import mounting
 
 from .local_cluster import run
 from .traces import interfaces

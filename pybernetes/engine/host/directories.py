@@ -77,7 +77,8 @@ def _exit_with_agent() -> None:
 def main(*arguments: str) -> None:
     """Run a command; exit with the cause of a failure."""
     if IS_LINUX and os.geteuid() != 0:
-        from ..shim import users
+        from pybernetes.linux import users
+
         from .restrictions import restriction
 
         if not restriction(network=False):  # without user namespaces, this user owns every file

@@ -10,10 +10,12 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux import users
+
 from ..core.manifests import ImageError
 from ..host import user_namespace
 from ..host.restrictions import restriction
-from ..shim import system, users
+from ..shim import system
 from . import archives
 from .store import Store
 

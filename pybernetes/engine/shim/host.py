@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
 
-from . import users
+from pybernetes.linux import users
+
 from .system import (
     MS_NODEV,
     MS_NOSUID,

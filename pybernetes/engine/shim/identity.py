@@ -5,7 +5,8 @@ import stat
 from collections.abc import Callable
 from contextlib import suppress
 
-from . import users
+from pybernetes.linux import users
+
 from .system import CLONE_NEWUSER, StartError, call
 from .types import Spec
 

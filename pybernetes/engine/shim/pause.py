@@ -4,7 +4,8 @@ import os
 import signal
 import socket
 
-from . import users
+from pybernetes.linux import users
+
 from .confine import retain_only
 from .system import (
     CLONE_NEWNS,

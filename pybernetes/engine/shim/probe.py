@@ -3,7 +3,8 @@
 import errno
 import os
 
-from . import users
+from pybernetes.linux import users
+
 from .system import (
     CLONE_NEWIPC,
     CLONE_NEWPID,

@@ -5,7 +5,8 @@ import stat
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 
-from . import users
+from pybernetes.linux import users
+
 from .system import (
     MNT_DETACH,
     MS_BIND,

@@ -12,7 +12,8 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 
-from . import users
+from pybernetes.linux import users
+
 from .console import READ_BYTES, Console, listen, streams
 from .container import TERMINAL, container
 from .descriptors import receive

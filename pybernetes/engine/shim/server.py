@@ -15,7 +15,9 @@ import struct
 import sys
 from contextlib import suppress
 
-from . import host, users
+from pybernetes.linux import users
+
+from . import host
 from .descriptors import receive
 from .enter import enter
 from .pause import pause

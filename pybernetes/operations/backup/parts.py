@@ -113,7 +113,8 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
     """Run the command of a program."""
     # Linux only; `backup` imports this module on macOS too
     from pybernetes.engine.host.restrictions import restriction
-    from pybernetes.engine.shim import system, users
+    from pybernetes.engine.shim import system
+    from pybernetes.linux import users
 
     command, data_dir, *descriptor = sys.argv[1:]
     try:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pybernetes.engine.host import folders, privileges, trees, volume_owners
-from pybernetes.engine.shim import users
+from pybernetes.linux import users
 
 from . import parts
 

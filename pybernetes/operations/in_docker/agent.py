@@ -14,8 +14,8 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.linux import mounting
 from pybernetes.linux.descriptors import raise_descriptor_limit
-from pybernetes.services.nodeagent.host import mounting
 
 from . import tunnel
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from pybernetes.engine.host import directories, user_namespace, volume_owners
 from pybernetes.engine.host.privileges import is_root
+from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH, path_of
 from pybernetes.machinery.host_restrictions import format_needs_root
 
@@ -26,7 +27,7 @@ from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
-from ..host import log_links, mounting
+from ..host import log_links
 from ..runtime.protocol import BoundMount
 from . import atomic, memory, ownership, paths, sub_paths
 

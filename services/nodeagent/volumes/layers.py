@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
+from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH
 from pybernetes.uninterrupted import in_own_thread
 
-from ..host import mounting
 from . import sub_paths
 
 

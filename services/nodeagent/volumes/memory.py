@@ -10,8 +10,7 @@ import threading
 from pathlib import Path
 
 from pybernetes.engine.host.privileges import is_root
-
-from ..host import mounting
+from pybernetes.linux import mounting
 
 _lock = threading.Lock()
 

@@ -12,6 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.engine.host import directories
 from pybernetes.engine.host.privileges import is_root
+from pybernetes.linux import mounting
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
@@ -23,7 +24,6 @@ from ..core.volumes.contents import contents
 from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts
 from ..core.volumes.pvc import setup_error
-from ..host import mounting
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
 from . import files, layers, ownership, paths, provisioned, remote
 from .csi.driver import Driver

@@ -6,11 +6,11 @@ Source: Kubernetes pkg/volume/nfs, staging/src/k8s.io/mount-utils (mount_linux.g
 import asyncio
 from pathlib import Path
 
+from pybernetes.linux import mounting
 from pybernetes.uninterrupted import finish, in_thread
 
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Remote
-from ..host import mounting
 
 TIMEOUT_S = 120.0
 

@@ -9,10 +9,10 @@ import os
 import stat
 from pathlib import Path
 
+from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH, path_of
 
 from ..core.pods.environment import ConfigError
-from ..host import mounting
 
 OPEN_FLAGS = O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 

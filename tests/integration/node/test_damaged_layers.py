@@ -15,8 +15,8 @@ from pybernetes.engine.host import volume_owners
 from pybernetes.engine.images.load import load
 from pybernetes.engine.images.store import Store
 from pybernetes.engine.shim.traced.layers import assemble
+from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.services.nodeagent.host import mounting
 from pybernetes.services.nodeagent.runtime.process import images
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from pybernetes.services.nodeagent.volumes import layers as overlays

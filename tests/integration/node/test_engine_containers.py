@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.core.logins import Login
+from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.images.garbage import Policy, removable
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.pods.security import Security
-from pybernetes.services.nodeagent.host import mounting
 from pybernetes.services.nodeagent.runtime.docker.engine import connect
 from pybernetes.services.nodeagent.runtime.docker.images import DockerImages
 from pybernetes.services.nodeagent.runtime.protocol import (

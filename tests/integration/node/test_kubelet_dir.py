@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.host import mounting
+from pybernetes.linux import mounting
 from pybernetes.testing import csi_driver
 from tests.support.local_cluster import LocalCluster, running
 from tests.support.waiting import until

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.pods.environment import References
 from pybernetes.services.nodeagent.core.pods.security import Security
 from pybernetes.services.nodeagent.core.volumes.contents import contents
 from pybernetes.services.nodeagent.core.volumes.kinds import Local
 from pybernetes.services.nodeagent.core.volumes.mounts import devices, mounts
-from pybernetes.services.nodeagent.host import mounting
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, ContainerConfig, StartError
 from pybernetes.services.nodeagent.volumes import files, layers
 from tests.support import builders

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pybernetes.linux.libc import checked, libc
+from pybernetes.linux.mounting import mount
 from pybernetes.linux.netlink import Netlink
-from pybernetes.services.nodeagent.host.mounting import mount
 from tests.support import requirements
 from tests.support.own_network import CLONE_NEWNET
 

@@ -19,8 +19,9 @@ from typing import Any, NoReturn
 import orjson
 
 from pybernetes.engine.host import restrictions
-from pybernetes.engine.shim import system, users
+from pybernetes.engine.shim import system
 from pybernetes.linux import rootless_network as protocol
+from pybernetes.linux import users
 from pybernetes.linux.netlink import Netlink
 
 from ..localhost import socket_inside

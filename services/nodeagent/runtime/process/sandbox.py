@@ -10,10 +10,10 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
+from pybernetes.linux import mounting
 from pybernetes.machinery.host_restrictions import format_needs_root
 
 from ...core.pods.sysctls import namespace_of, normalize
-from ...host import mounting
 from ..protocol import SandboxConfig
 from .files import PodFiles
 from .network import in_namespaces, unshare_to

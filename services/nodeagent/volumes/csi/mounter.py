@@ -22,6 +22,7 @@ import msgspec
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Secret
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.linux import mounting
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import NotFound
@@ -34,7 +35,6 @@ from ...core.pods.identity import fs_group, fs_group_policy
 from ...core.volumes import csi, kubelet_dir
 from ...core.volumes.kinds import Csi
 from ...core.volumes.written import TOKEN_LIFETIME_S
-from ...host import mounting
 from ...runtime.protocol import Rejected
 from .. import files, ownership
 from ..tokens import request

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.host import directories, trees
-from pybernetes.services.nodeagent.host import mounting
+from pybernetes.linux import mounting
 
 MIB = 1 << 20
 

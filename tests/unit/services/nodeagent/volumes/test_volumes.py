@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, Pod, Secret
+from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.pods.environment import (
     ConfigError,
     NotMounted,
@@ -27,7 +28,7 @@ from pybernetes.services.nodeagent.core.volumes.kinds import (
     Written,
 )
 from pybernetes.services.nodeagent.core.volumes.mounts import Mount, mounts
-from pybernetes.services.nodeagent.host import disks, mounting
+from pybernetes.services.nodeagent.host import disks
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from pybernetes.services.nodeagent.volumes import atomic, files, layers, remote
 from tests.support import builders

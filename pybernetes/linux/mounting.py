@@ -6,9 +6,10 @@ import os
 from pathlib import Path
 from typing import Final
 
-from pybernetes.linux.libc import checked, libc
-from pybernetes.linux.machine import mountinfo
 from pybernetes.primitives.dataclass import dataclass
+
+from .libc import checked, libc
+from .machine import mountinfo
 
 MS_RDONLY: Final = 1
 MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8

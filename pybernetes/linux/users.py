@@ -6,7 +6,15 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 
-from .system import CLONE_NEWIPC, CLONE_NEWNET, CLONE_NEWUSER, MS_BIND, StartError, call, mount
+from pybernetes.engine.shim.system import (
+    CLONE_NEWIPC,
+    CLONE_NEWNET,
+    CLONE_NEWUSER,
+    MS_BIND,
+    StartError,
+    call,
+    mount,
+)
 
 USERS = 1 << 16
 """UIDs per pod, as in the kubelet."""
