@@ -8,7 +8,7 @@ import re
 import shutil
 from typing import Final
 
-from pybernetes.engine.host import restrictions, user_namespace
+from pybernetes.engine.host import restrictions
 from pybernetes.linux import users
 from pybernetes.machinery.host_restrictions import RESTART, Restriction
 from pybernetes.services.nodeagent.cgroups import delegation
@@ -47,7 +47,7 @@ def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
     if spec is None or (holder := rootless.running(spec)) is None:
         return on_host
     pid, network = holder
-    if user_namespace.last_ids(pid).uid == 0:
+    if users.last_ids(pid).uid == 0:
         cause = "this cluster started without subordinate IDs, so images cannot switch users"
         if on_host is None:
             return Restriction(cause, RESTART)

@@ -12,22 +12,21 @@ from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, parse
-from pybernetes.linux.machine import has_capabilities, is_gvisor
+from pybernetes.linux import capabilities
+from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
 from .plan import host_of
 from .spec import SCALE_DOWN, ClusterError, ClusterSpec
 
-CAP_NET_ADMIN = 12
-CAP_SYS_ADMIN = 21
 SIOCGIFFLAGS = 0x8913
 IFF_UP = 1
 
 
 def is_privileged() -> bool:
     """Return whether this process has CAP_NET_ADMIN and CAP_SYS_ADMIN, and can use them."""
-    return not is_gvisor() and has_capabilities(1 << CAP_NET_ADMIN | 1 << CAP_SYS_ADMIN)
+    return not is_gvisor() and capabilities.has(capabilities.NET_ADMIN, capabilities.SYS_ADMIN)
 
 
 def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:

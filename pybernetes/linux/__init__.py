@@ -1,6 +1,7 @@
-"""System calls: processes, files, memory and netlink.
+"""System calls: processes, namespaces, mounts, files, memory and netlink.
 
 What a cluster with fake pods needs also works on macOS. The differences are in this package.
+The modules that the engine's shim and unpacker use need only a little of the standard library.
 """
 
 import sys

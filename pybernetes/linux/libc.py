@@ -1,8 +1,4 @@
-"""The C library, for the system calls that Python lacks.
-
-The container shim, the layer unpacker and the operator reapers run on a bare interpreter that
-cannot import this package, so they load the library themselves.
-"""
+"""The C library, for the system calls that Python lacks."""
 
 import ctypes
 import os
@@ -17,3 +13,8 @@ def checked(result: int, operation: str = "", *, path: os.PathLike[str] | None =
         text = f"{operation}: {os.strerror(number)}" if operation else os.strerror(number)
         raise OSError(number, text, path and os.fspath(path))
     return result
+
+
+def call(name: str, *arguments: object) -> int:
+    """Call a function of the C library. Raises OSError."""
+    return checked(getattr(libc, name)(*arguments), name)

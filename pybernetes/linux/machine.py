@@ -47,27 +47,11 @@ def pid_usage() -> tuple[int, int | None]:
     return len(psutil.pids()), PIDS_MAX_ON_MACOS
 
 
-def mountinfo() -> list[bytes]:
-    """Return the lines of /proc/self/mountinfo; none on macOS, where nothing is ever mounted."""
-    if not IS_LINUX:
-        return []
-    with open("/proc/self/mountinfo", "rb") as file:
-        return file.readlines()
-
-
 def usable_cpus() -> int:
     """Return the number of CPUs that this process may run on."""
     if sys.platform == "linux":
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1
-
-
-def has_capabilities(mask: int) -> bool:
-    """Return whether this process has all these Linux capabilities."""
-    if not IS_LINUX:
-        return False
-    effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
-    return int(effective, 16) & mask == mask
 
 
 def is_gvisor() -> bool:

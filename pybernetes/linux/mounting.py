@@ -1,66 +1,57 @@
-"""Lists the mounts under a host directory, and wraps the mount system calls."""
+"""Lists, creates and removes mounts. A failure is an OSError whose text names the mount."""
 
 import ctypes
 import errno
 import os
-from pathlib import Path
-from typing import Final
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import NamedTuple
 
-from pybernetes.primitives.dataclass import dataclass
+from . import IS_LINUX
+from .libc import call, checked, libc
 
-from .libc import checked, libc
-from .machine import mountinfo
-
-MS_RDONLY: Final = 1
-MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8
-NOSUID_NODEV_NOEXEC: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
+MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
+NOSUID_NODEV_NOEXEC = MS_NOSUID | MS_NODEV | MS_NOEXEC
 """The mount flags for file systems that hold no executables."""
-MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 20
+MS_REMOUNT, MS_BIND, MS_REC = 32, 4096, 16384
+MS_PRIVATE, MS_SLAVE, MS_SHARED = 1 << 18, 1 << 19, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
-CLONE_FS: Final = 0x200
-AT_FDCWD, AT_RECURSIVE = -100, 0x8000
-MOUNT_ATTR_RDONLY: Final = 1
-SYS_MOUNT_SETATTR: Final = 442
-"""The mount_setattr syscall number, the same on all architectures; needs Linux 5.12."""
+SYS_PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "s390x": 217}
+SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_MOUNT_SETATTR = 428, 429, 442
+"""Syscall numbers, the same on all architectures; mount_setattr needs Linux 5.12."""
+OPEN_TREE_CLONE, AT_RECURSIVE, AT_EMPTY_PATH, AT_FDCWD = 1, 0x8000, 0x1000, -100
+MOVE_MOUNT_F_EMPTY_PATH, MOUNT_ATTR_IDMAP = 4, 1 << 20
+
+AnyPath = str | os.PathLike[str]
 
 
-class _Attributes(ctypes.Structure):
-    """The argument of mount_setattr (struct mount_attr)."""
-
-    _fields_ = (
-        ("attr_set", ctypes.c_uint64),
-        ("attr_clr", ctypes.c_uint64),
-        ("propagation", ctypes.c_uint64),
-        ("userns_fd", ctypes.c_uint64),
-    )
-
-
-@dataclass(frozen=True, slots=True)
-class Mounted:
+class Mounted(NamedTuple):
     """A line of /proc/self/mountinfo."""
 
-    path: Path
+    path: str
     type: str
-    is_shared: bool
+    options: str = ""
+    """Those of the file system."""
+    is_shared: bool = True
     """Whether the mount has shared propagation."""
-    is_slave: bool
+    is_slave: bool = False
     """Whether it receives the mounts of another one."""
 
 
-def mount(source: str, target: Path, kind: str = "", flags: int = 0, options: str = "") -> None:
-    """Wrap the mount system call. Raises OSError."""
-    result = libc.mount(
-        os.fsencode(source),
-        os.fsencode(target),
-        kind.encode() or None,
-        ctypes.c_ulong(flags),
-        options.encode() or None,
-    )
-    checked(result, path=target)
+def mount(source: str, target: AnyPath, kind: str = "", flags: int = 0, options: str = "") -> None:
+    """Wrap the mount system call."""
+    paths, data = (os.fsencode(source), os.fsencode(target)), os.fsencode(options) or None
+    result = libc.mount(*paths, kind.encode() or None, ctypes.c_ulong(flags), data)
+    checked(result, f"mounting {kind or source} on {target}")
 
 
-def mount_memory(target: Path, options: str) -> None:
-    """Mount a tmpfs, with `noswap` if the kernel supports it. Raises OSError."""
+def change(target: AnyPath, flags: int) -> None:
+    """Change a mount's propagation, or with MS_REMOUNT its flags."""
+    mount("none", target, flags=flags)
+
+
+def mount_memory(target: AnyPath, options: str) -> None:
+    """Mount a tmpfs, with `noswap` if the kernel supports it."""
     try:
         mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, f"{options},noswap")
     except OSError as error:
@@ -69,57 +60,128 @@ def mount_memory(target: Path, options: str) -> None:
         mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, options)
 
 
-def make_read_only(target: Path) -> None:
-    """Make a mount and its submounts read-only. Raises OSError."""
-    change = _Attributes(attr_set=MOUNT_ATTR_RDONLY)
-    path, size = os.fsencode(target), ctypes.sizeof(change)
-    result = libc.syscall(
-        SYS_MOUNT_SETATTR, AT_FDCWD, path, AT_RECURSIVE, ctypes.byref(change), size
-    )
-    checked(result, path=target)
+def mount_overlay(
+    layers: Sequence[AnyPath], target: AnyPath, flags: int, *options: str, **directories: str
+) -> None:
+    """Mount layers, topmost first. `directories` are `upperdir` and `workdir`.
+
+    Each directory is named by a descriptor, because all options must fit into one page.
+    """
+    with ExitStack() as stack:
+        lower = ":".join(stack.enter_context(opened(each)) for each in layers)
+        named = [f"{key}={stack.enter_context(opened(x))}" for key, x in directories.items()]
+        mount(
+            "overlay", target, "overlay", flags, ",".join([*options, f"lowerdir={lower}", *named])
+        )
 
 
-def unshare_cwd() -> None:
-    """Give this thread its own working directory. Raises OSError."""
-    checked(libc.unshare(CLONE_FS), path=Path("."))
+@contextmanager
+def opened(path: AnyPath, flags: int = 0) -> Iterator[str]:
+    """Yield a name for a path that needs no escaping, and no access to the directories above."""
+    descriptor = os.open(path, os.O_PATH | flags)
+    try:
+        yield f"/proc/self/fd/{descriptor}"
+    finally:
+        os.close(descriptor)
 
 
-def unmount(target: Path) -> None:
-    """Lazily unmount `target`, without following a symlink. Raises OSError."""
-    checked(libc.umount2(os.fsencode(target), MNT_DETACH | UMOUNT_NOFOLLOW), path=target)
+def copy_mount(
+    path: str,
+    attributes: int = 0,
+    *,
+    top: int = 0,
+    deep: bool = True,
+    propagation: int = MS_PRIVATE,
+    userns: str = "",
+) -> int:
+    """Clone a path as a detached mount, including submounts if `deep`.
+
+    `attributes` (MS_RDONLY to MS_NOEXEC) apply to the whole tree, `top` only to its top mount. With
+    `userns`, the mount is ID-mapped so that files keep their IDs in that user namespace.
+    """
+    depth, what = AT_RECURSIVE if deep else 0, f"mounting {path}"
+    flags = OPEN_TREE_CLONE | os.O_CLOEXEC | depth
+    tree = checked(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, os.fsencode(path), flags), what)
+    with ExitStack() as stack:
+        users = stack.enter_context(open(userns, "rb")).fileno() if userns else 0
+        attributes |= MOUNT_ATTR_IDMAP if userns else 0
+        checked(_set(tree, b"", AT_EMPTY_PATH | depth, attributes, propagation, users), what)
+    if top:
+        checked(_set(tree, b"", AT_EMPTY_PATH, top), what)
+    return tree
 
 
-def below(directory: Path) -> list[Mounted]:
-    """Return the mounts at or below a directory, in mount order."""
-    real = Path(os.path.realpath(directory))
-    return [each for each in _mounts(os.fsencode(real)) if each.path.is_relative_to(real)]
+def put_mount(tree: int, target: str) -> None:
+    """Attach a mount returned by `copy_mount`, and close its descriptor."""
+    path, flags = os.fsencode(target), MOVE_MOUNT_F_EMPTY_PATH
+    checked(libc.syscall(SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, path, flags), f"mounting on {target}")
+    os.close(tree)
 
 
-def mount_of(path: Path) -> Mounted:
-    """Return the mount that contains a path."""
-    real = Path(os.path.realpath(path))
-    mounts = [each for each in _mounts(b"") if real.is_relative_to(each.path)]
-    unlisted = Mounted(Path("/"), "", is_shared=True, is_slave=False)  # for fake pods on macOS
-    return max(reversed(mounts), key=lambda each: len(each.path.parts), default=unlisted)
+def make_read_only(target: AnyPath) -> None:
+    """Make a mount and its submounts read-only."""
+    checked(_set(AT_FDCWD, os.fsencode(target), AT_RECURSIVE, MS_RDONLY), f"remounting {target}")
 
 
-def unmount_below(directory: Path) -> None:
-    """Unmount everything at or below a directory. Raises OSError if that fails."""
+def _set(at: int, path: bytes, flags: int, added: int, propagation: int = 0, users: int = 0) -> int:
+    attributes = (ctypes.c_uint64 * 4)(added, 0, propagation, users)  # struct mount_attr
+    size = ctypes.sizeof(attributes)
+    return int(libc.syscall(SYS_MOUNT_SETATTR, at, path, flags, attributes, size))
+
+
+@contextmanager
+def pivoted(root: str) -> Iterator[str]:
+    """Make a mount the root. The old one is unmounted after the block, which gets its path."""
+    if (number := SYS_PIVOT_ROOT.get(machine := os.uname().machine)) is None:
+        raise OSError(errno.ENOSYS, f"the process runtime does not support architecture {machine}")
+    old = os.open("/", os.O_PATH | os.O_DIRECTORY)
+    os.chdir(root)
+    call("syscall", number, b".", b".")
+    os.chdir("/")
+    yield f"/proc/self/fd/{old}"
+    os.fchdir(old)
+    unmount(".")
+    os.close(old)
+    os.chdir("/")
+
+
+def unmount(target: AnyPath) -> None:
+    """Lazily unmount `target`, without following a symlink."""
+    checked(libc.umount2(os.fsencode(target), MNT_DETACH | UMOUNT_NOFOLLOW), f"unmounting {target}")
+
+
+def unmount_below(directory: AnyPath) -> None:
+    """Unmount everything at or below a directory."""
     for each in reversed(below(directory)):
         unmount(each.path)
 
 
-def _mounts(mark: bytes) -> list[Mounted]:
-    """Parse the mountinfo lines that contain `mark`; the result may include extra mounts."""
-    mounts = []
-    for line in mountinfo():
-        if mark not in line and b"\\" not in line:
-            continue
-        left, _, right = line.partition(b" - ")
-        fields = left.split(b" ")
-        text = fields[4].decode("unicode_escape").encode("latin-1")
-        is_shared = any(each.startswith(b"shared:") for each in fields[6:])
-        is_slave = any(each.startswith(b"master:") for each in fields[6:])
-        path, type_ = Path(os.fsdecode(text)), right.split()[0].decode()
-        mounts.append(Mounted(path, type_, is_shared, is_slave))
-    return mounts
+def below(directory: AnyPath) -> list[Mounted]:
+    """Return the mounts at or below a directory, in mount order; none on macOS."""
+    if not IS_LINUX:
+        return []
+    top, mounts = os.path.realpath(directory), []
+    with open("/proc/self/mountinfo", "rb") as file:
+        mark = os.fsencode(top)
+        for line in (each for each in file if mark in each or b"\\" in each):
+            left, _, right = line.partition(b" - ")
+            fields, (kind, _, options) = left.split(b" "), os.fsdecode(right).rstrip().split(" ")
+            if b"\\" in (path := fields[4]):  # separator characters are escaped as octal
+                path = path.decode("unicode_escape").encode("latin-1")
+            tags = {each.partition(b":")[0] for each in fields[6:]}
+            mounts.append(
+                Mounted(os.fsdecode(path), kind, options, b"shared" in tags, b"master" in tags)
+            )
+    return [each for each in mounts if is_below(each.path, top)]
+
+
+def mount_of(path: AnyPath) -> Mounted:
+    """Return the mount that contains a path."""
+    real = os.path.realpath(path)
+    mounts = [each for each in below("/") if is_below(real, each.path)]
+    return max(reversed(mounts), key=lambda each: len(each.path), default=Mounted("/", ""))
+
+
+def is_below(path: str, *tops: str) -> bool:
+    """Return whether a path equals or is below one of `tops`."""
+    return any(f"{path}/".startswith(f"{top.rstrip('/')}/") for top in tops)

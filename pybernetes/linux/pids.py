@@ -9,7 +9,6 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from . import IS_LINUX
@@ -26,7 +25,8 @@ def read_proc_file(pid: int, name: str) -> str | None:
     Files such as `smaps_rollup` need ptrace permission, which setuid programs deny.
     """
     try:
-        return os.fsdecode(Path(f"/proc/{pid}/{name}").read_bytes())
+        with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
+            return os.fsdecode(file.readall())
     except (FileNotFoundError, ProcessLookupError, PermissionError):
         return None
 

@@ -1,60 +1,23 @@
-"""User namespaces: for a pod that requests its own, and for rootless mode."""
+"""User namespaces: their ID maps, and how a user without privileges becomes root of one."""
 
 import os
 import pwd
 import socket
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
-from pybernetes.engine.shim.system import (
-    CLONE_NEWIPC,
-    CLONE_NEWNET,
-    CLONE_NEWUSER,
-    MS_BIND,
-    StartError,
-    call,
-    mount,
-)
+from . import namespaces
+from .libc import libc
 
-USERS = 1 << 16
-"""UIDs per pod, as in the kubelet."""
+ID_MAX = (1 << 32) - 2
 
 
-def create_for_pod(directory: str, first: int, client: socket.socket) -> int:
-    """Create a pod's user namespace, mapped to the host UIDs from `first` on.
+class Ids(NamedTuple):
+    """A user and a group."""
 
-    It and its network and IPC namespaces are bind-mounted at `userns`, `netns` and `ipcns`. Sends
-    `ok` to the client.
-    """
-    parent_socket, child_socket = socket.socketpair()
-    pid = os.fork()
-    if pid == 0:
-        parent_socket.close()
-        with suppress(OSError):  # the parent sees EOF if this fails
-            for kinds in (CLONE_NEWUSER, CLONE_NEWNET | CLONE_NEWIPC):
-                call("unshare", kinds)
-                child_socket.sendall(b"1")
-                child_socket.recv(1)
-        os._exit(0)
-    child_socket.close()
-    try:
-        if not parent_socket.recv(1):
-            raise StartError("user namespaces are not available")
-        for name in ("uid_map", "gid_map"):
-            with open(f"/proc/{pid}/{name}", "w") as file:
-                file.write(f"0 {first} {USERS}")
-        parent_socket.sendall(b"1")
-        if not parent_socket.recv(1):
-            raise StartError("namespaces cannot be created inside a user namespace")
-        for name in ("user", "net", "ipc"):
-            path = f"{directory}/{name}ns"
-            os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
-            mount(f"/proc/{pid}/ns/{name}", path, None, MS_BIND)
-    finally:
-        parent_socket.close()
-        os.waitpid(pid, 0)
-    client.sendall(b"ok")
-    return 0
+    uid: int
+    gid: int
 
 
 def enter_own() -> None:
@@ -84,10 +47,20 @@ def enter_own() -> None:
         map_single_user(0, uid, 0, gid)
 
 
-def last_id(name: str) -> int:
-    """Return the highest ID in this process's `uid_map` or `gid_map`."""
-    with open(f"/proc/self/{name}") as file:
-        return max(int(first) + int(count) for first, _, count in map(str.split, file)) - 1
+def last_ids(pid: int | str = "self") -> Ids:
+    """Return the highest IDs in a process's user namespace."""
+
+    def last(name: str) -> int:
+        with open(f"/proc/{pid}/{name}") as file:
+            return max(int(first) + int(count) for first, _, count in map(str.split, file)) - 1
+
+    return Ids(last("uid_map"), last("gid_map"))
+
+
+def set_owner(uid: int) -> None:
+    """Set the file system UID and GID, which own new files and determine access."""
+    libc.setfsgid(uid)
+    libc.setfsuid(uid)
 
 
 def may_set_groups() -> bool:
@@ -134,12 +107,11 @@ def enter(uid: int, gid: int) -> None:
 def unshare_users() -> None:
     """Enter a new user namespace, without ID mappings yet."""
     try:
-        call("unshare", CLONE_NEWUSER)
+        namespaces.unshare(namespaces.USER)
     except OSError as error:
-        raise StartError(
-            "rootless images and volumes need unprivileged user namespaces, which are not"
-            f" available: {os.strerror(error.errno or 0)}"
-        ) from error
+        text = "rootless images and volumes need unprivileged user namespaces"
+        cause = os.strerror(error.errno or 0)
+        raise OSError(error.errno, f"{text}, which are not available: {cause}") from error
 
 
 def map_single_user(uid: int, outer_uid: int, gid: int, outer_gid: int) -> None:

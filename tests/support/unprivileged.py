@@ -9,10 +9,12 @@ import os
 import shutil
 import subprocess
 import sys
+from base64 import b64decode
 from pathlib import Path
 
 from pybernetes.engine import seccomp
-from pybernetes.engine.shim import confine
+from pybernetes.linux import prctl
+from pybernetes.linux.capabilities import keep_after_exec
 from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
 from pybernetes.services.nodeagent.core.pods.security import Security
 
@@ -63,8 +65,8 @@ def _main(*command: str) -> None:
         profiles.append({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]})
         command = command[1:]
     for each in profiles:
-        confine.load(seccomp.compiled(json.dumps(each), default))
-    confine.retain_only(numbers(default))
+        prctl.load_seccomp(b64decode(seccomp.compiled(json.dumps(each), default)))
+    keep_after_exec(numbers(default))
     os.execvp(command[0], command)
 
 

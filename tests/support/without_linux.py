@@ -109,7 +109,7 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event in ("open", "os.listdir", "os.scandir", "os.chmod", "os.chown"):
         _check_path(arguments[0])
     elif event == "ctypes.dlsym" and arguments[1] == "syscall":  # macOS has other numbers
-        assert _is_called_by("pybernetes.services.nodeagent.runtime.process", 3), "a Linux call"
+        raise AssertionError("a Linux call")
     elif event == "ctypes.dlsym" and str(arguments[1]).startswith(LINUX_SYMBOLS):
         raise AttributeError(f"symbol not found: {arguments[1]}")
     elif event in ("socket.bind", "socket.connect", "socket.sendto"):

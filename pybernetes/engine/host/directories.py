@@ -16,9 +16,9 @@ import msgspec
 
 from pybernetes.linux import IS_LINUX
 from pybernetes.linux.files import sync_directory
+from pybernetes.linux.users import Ids
 
 from . import folders, trees, usage, volume_owners
-from .user_namespace import Ids
 
 
 def copy(source: Path, partial: Path, target: Path) -> None:

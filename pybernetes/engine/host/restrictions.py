@@ -4,12 +4,12 @@ import os
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux import namespaces
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ..shim import probe
-from ..shim.system import CLONE_NEWNET
 from .privileges import is_root
 
 CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/kubernetes.io")
@@ -19,7 +19,7 @@ def restriction(*, network: bool) -> Restriction | None:
     """Create the namespaces in a fork, with or without a network; return the restriction,
     if any.
     """
-    return explain(probe.probe(is_root=is_root(), extra_flags=CLONE_NEWNET if network else 0))
+    return explain(probe.probe(is_root=is_root(), extra_flags=namespaces.NET if network else 0))
 
 
 def can_trace() -> bool:

@@ -7,19 +7,9 @@ IDs. An agent keeps the host's network.
 
 import os
 import shutil
-from typing import Final, NamedTuple
 
-from pybernetes.linux.libc import checked, libc
-
-ID_MAX: Final = (1 << 32) - 2
-
-
-class Ids(NamedTuple):
-    """A user and a group."""
-
-    uid: int
-    gid: int
-
+from pybernetes.linux import namespaces
+from pybernetes.linux.users import ID_MAX, Ids, last_ids
 
 _on_host: Ids | None = None
 """Who this process was before it entered the namespace; None outside."""
@@ -35,24 +25,14 @@ def join(holder: int) -> None:
     os.environ.setdefault("HOME", os.path.expanduser("~"))  # or it would be root's
     with open(f"/proc/{holder}/ns/user") as users, open(f"/proc/{holder}/ns/mnt") as mounts:
         for each in (users, mounts):
-            checked(libc.setns(each.fileno(), 0), f"setns {each.name}")
+            namespaces.enter(each.fileno())
     record_entry(on_host)
 
 
 def record_entry(on_host: Ids) -> None:
     """Record that this process has become root of such a namespace."""
     global _on_host, _last
-    _on_host, _last = on_host, last_ids(os.getpid())
-
-
-def last_ids(pid: int) -> Ids:
-    """Return the highest IDs in a process's namespace, whose maps start at 0 and have no gaps."""
-
-    def last(name: str) -> int:
-        with open(f"/proc/{pid}/{name}") as file:
-            return sum(int(line.split()[2]) for line in file) - 1
-
-    return Ids(last("uid_map"), last("gid_map"))
+    _on_host, _last = on_host, last_ids()
 
 
 def is_inside() -> bool:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from .user_namespace import Ids
+from pybernetes.linux.users import Ids
 
 ATTRIBUTE: Final = "user.pybernetes.real-ids"
 ONE_OWNER: Final = b"no"

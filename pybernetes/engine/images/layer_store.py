@@ -24,11 +24,12 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux import users
 from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.linux.machine import boot_id
 from pybernetes.primitives.dataclass import dataclass
 
-from ..host import folders, privileges, usage, user_namespace
+from ..host import folders, privileges, usage
 from . import seals
 from .seals import Seal
 
@@ -63,7 +64,7 @@ def kind() -> str:
     """
     if not privileges.is_host_root():
         return USER_KIND
-    is_real = user_namespace.last_ids(os.getpid()).uid == user_namespace.ID_MAX
+    is_real = users.last_ids().uid == users.ID_MAX
     return ROOT_KIND if is_real else USER_KIND
 
 

@@ -14,18 +14,19 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux.users import Ids
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, ImageError, layer_names
 from ..host.folders import DIRECTORY_FLAGS, run_as_root
-from ..host.user_namespace import Ids
 from .store import EMPTY_LAYER, Store, layer_name
 
-UNPACK = Path(__file__).with_name("unpack.py")
-UNPACKERS = ("isal", "backports.zstd")
-"""The unpacker's decompression packages; Python 3.14 has zstd in its standard library."""
+UNPACK = f"""import sys; sys.path += sys.argv[3:]
+from {__package__}.unpack import main; sys.exit(main(*sys.argv[1:3]))"""
+PACKAGES = ("pybernetes", "isal", "backports.zstd")
+"""The packages that the unpacker imports; Python 3.14 has zstd in its standard library."""
 DOWNLOADS = 3
 """Concurrent downloads per image, as in Docker."""
 POLL_INTERVAL_S = 0.1
@@ -149,7 +150,7 @@ async def _unpack(
     with parent_socket:
         with child_socket:
             child = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-I", "-S", str(UNPACK), str(directory), str(bytes_max)),
+                *(sys.executable, "-I", "-S", "-c", UNPACK, str(directory), str(bytes_max)),
                 *_packages(),
                 stdin=child_socket.fileno(),
                 stdout=asyncio.subprocess.PIPE,
@@ -184,9 +185,9 @@ async def _unpack(
 
 @cache
 def _packages() -> tuple[str, ...]:
-    """Return the import paths of the decompression packages, which `python -S` lacks."""
+    """Return the import paths of PACKAGES, which `python -S` lacks."""
     paths = []
-    for name in UNPACKERS:
+    for name in PACKAGES:
         with suppress(ModuleNotFoundError):
             spec = find_spec(name)
             if spec is not None and spec.origin is not None:

@@ -15,7 +15,6 @@ from pybernetes.linux import users
 from ..core.manifests import ImageError
 from ..host import user_namespace
 from ..host.restrictions import restriction
-from ..shim import system
 from . import archives
 from .store import Store
 
@@ -43,7 +42,7 @@ def main(directory: str, archive: str, name: str) -> None:
             users.enter_own()
             user_namespace.record_entry(on_host)
         sys.stdout.write("\n".join(load(Path(directory), Path(archive), name)))
-    except (ImageError, OSError, system.StartError) as error:
+    except (ImageError, OSError) as error:
         sys.exit(str(error))
 
 

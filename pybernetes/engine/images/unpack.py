@@ -1,8 +1,8 @@
 """Unpacks one image layer in a separate process that can see only that layer.
 
-Started by file path with a bare interpreter: `unpack DIRECTORY BYTES_MAX PACKAGES...`. Reads a tar
+Started with a bare interpreter, and given a directory and its size limit. Reads a tar
 archive, possibly compressed, from standard input. On success, prints JSON with the compressed and
-uncompressed digests, the size, and the implicit parent directories. Otherwise prints the error and
+uncompressed digests, and the implicit parent directories. Otherwise prints the error and
 exits with 1.
 
 Paths in a layer may escape through `..` and symlinks, so it resolves them inside the directory, and
@@ -11,7 +11,6 @@ kept where no overlay can use the layer. Source: OCI image specification, layer.
 Documentation/filesystems/overlayfs.rst.
 """
 
-import ctypes
 import hashlib
 import json
 import os
@@ -20,9 +19,24 @@ import resource
 import stat
 import sys
 import tarfile
+from collections.abc import Iterator
 from posixpath import normpath
 from posixpath import split as split_path
 from shutil import rmtree
+from tarfile import TarInfo
+from typing import IO, Any, cast
+
+from pybernetes.linux import capabilities, namespaces, users
+from pybernetes.linux.capabilities import (
+    CHOWN,
+    DAC_OVERRIDE,
+    FOWNER,
+    FSETID,
+    MKNOD,
+    SETFCAP,
+    SYS_ADMIN,
+)
+from pybernetes.linux.machine import is_gvisor
 
 CHUNK = 1 << 20
 WHITEOUT, OPAQUE, RESERVED = ".wh.", ".wh..wh..opq", ".wh..wh."
@@ -33,15 +47,9 @@ NESTED_WHITEOUTS_SINCE = (6, 8)
 """The Linux version that introduced xattr whiteouts."""
 MEMORY_BYTES_MAX = 1 << 30
 """A memory limit, because tar headers may declare any size."""
-CLONE_NEWUSER, CLONE_NEWNS = 0x10000000, 0x00020000
-CAP_CHOWN, CAP_SYS_ADMIN = 1 << 0, 1 << 21
-KEPT_CAPABILITIES = CAP_CHOWN | 1 << 1 | 1 << 3 | 1 << 4 | CAP_SYS_ADMIN | 1 << 27 | 1 << 31
-"""CHOWN, DAC_OVERRIDE, FOWNER, FSETID, SYS_ADMIN (for trusted xattrs), MKNOD and SETFCAP."""
+KEPT_CAPABILITIES = (DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP)
 LINKS_MAX = 40
-CAPABILITY_VERSION = 0x20080522
 DEVICES = {tarfile.CHRTYPE: stat.S_IFCHR, tarfile.BLKTYPE: stat.S_IFBLK}
-
-libc = ctypes.CDLL(None, use_errno=True)
 
 
 class LayerError(Exception):
@@ -51,44 +59,44 @@ class LayerError(Exception):
 class Stream:
     """A forward-only stream that hashes the data it reads."""
 
-    def __init__(self, file):
+    def __init__(self, file: IO[bytes]) -> None:
         self._file = file
         self._hash = hashlib.sha256()
         self.at = 0
         self.last = b""
         """The result of the latest read."""
 
-    def read(self, size=CHUNK):
+    def read(self, size: int = CHUNK) -> bytes:
         """Read `size` bytes; fewer only at EOF."""
         data = self.last = self._file.read(size)
         self.at += len(data)
         self._hash.update(data)
         return data
 
-    def readinto(self, buffer):
+    def readinto(self, buffer: bytearray) -> int:
         data = self.read(len(buffer))
         buffer[: len(data)] = data
         return len(data)
 
-    def tell(self):
+    def tell(self) -> int:
         return self.at
 
-    def seek(self, offset):
+    def seek(self, offset: int) -> None:
         """Skip forward to an offset."""
         while self.at < offset and self.read(min(CHUNK, offset - self.at)):
             pass
 
-    def digest(self):
+    def digest(self) -> str:
         """Return the digest of the data read so far."""
         return f"sha256:{self._hash.hexdigest()}"
 
 
-def decompress(compressed, magic: bytes):
+def decompress(compressed: IO[bytes], magic: bytes) -> Any:
     """Return a layer's tar stream, decompressing gzip or zstd as needed."""
     if magic.startswith(b"\x1f\x8b"):
         from isal import igzip
 
-        return igzip.open(compressed, "rb")
+        return igzip.open(compressed, "rb")  # type: ignore[no-untyped-call]
     if magic.startswith(b"\x28\xb5\x2f\xfd") or magic[1:4] == b"\x2a\x4d\x18":
         if sys.version_info >= (3, 14):
             from compression import zstd
@@ -101,24 +109,27 @@ def decompress(compressed, magic: bytes):
 class Layer:
     """Extracts a layer's files into `top`, which is empty after a chroot."""
 
-    def __init__(self, tar, stream, bytes_max, last_ids, top, *, is_root):
-        self.implied = set()
+    def __init__(
+        self, tar: tarfile.TarFile, stream: Stream, bytes_max: int, last_ids: users.Ids, top: str
+    ) -> None:
+        self.implied: set[str] = set()
         """Parent directories without a tar entry of their own."""
         self._tar = tar
         self._stream = stream
         self._bytes_left = bytes_max
         self._top = top
-        self._parents = {}
+        self._parents: dict[str, str] = {}
         """The resolved path of each parent directory, by its name in the archive."""
-        self._times = {}
-        self._has_overlay = bool(capabilities() & CAP_SYS_ADMIN)
-        self._is_root = is_root and self._has_overlay
+        self._times: dict[str, float] = {}
+        self._has_overlay = capabilities.has(SYS_ADMIN)
+        self._is_root = self._has_overlay and last_ids.uid == users.ID_MAX
+        """Whether this is the machine's root, not that of a user namespace or a container."""
         self._last_ids = last_ids
         self._xattr = f"{'trusted' if self._is_root else 'user'}.overlay"
-        self._opaque = set()
-        self._whiteouts = set()
+        self._opaque: set[str] = set()
+        self._whiteouts: set[str] = set()
 
-    def unpack(self):
+    def unpack(self) -> None:
         """Extract all entries."""
         for member in self._members():
             try:
@@ -129,10 +140,10 @@ class Layer:
         for path, time in self._times.items():
             os.utime(path, (time, time))
 
-    def _members(self):
+    def _members(self) -> Iterator[TarInfo]:
         """Yield the entries. As in Go's archive/tar, the last one's padding may be missing."""
         while (member := self._tar.next()) is not None:
-            self._tar.members.clear()
+            self._tar.members.clear()  # type: ignore[attr-defined]
             yield member
             self._stream.seek(self._tar.offset)
             if self._stream.at < self._tar.offset:
@@ -142,7 +153,7 @@ class Layer:
         if any(self._stream.last):  # tarfile takes a bad header for the end of the archive
             raise LayerError("the layer is truncated or damaged: invalid tar header")
 
-    def _add(self, member):
+    def _add(self, member: TarInfo) -> None:
         path = normpath("/" + member.name.lstrip("/"))
         if path == "/":  # as in containerd; without root, mode 0555 would prevent its rename
             return
@@ -155,7 +166,7 @@ class Layer:
         elif not name.startswith(RESERVED) and name[len(WHITEOUT) :] not in ("", ".", ".."):
             self._whiteout(f"{parent}/{name[len(WHITEOUT) :]}")
 
-    def _directory(self, name):
+    def _directory(self, name: str) -> str:
         """Resolve a directory below the top. A missing one is implied, and created."""
         if name in self._parents:
             return self._parents[name]
@@ -176,7 +187,7 @@ class Layer:
         self._parents[name] = path
         return path
 
-    def _whiteout(self, path):
+    def _whiteout(self, path: str) -> None:
         """Create a whiteout, which hides the path in lower layers."""
         try:
             os.mknod(path, stat.S_IFCHR, 0)
@@ -186,7 +197,7 @@ class Layer:
         except PermissionError:
             self._whiteout_with_xattr(path)
 
-    def _whiteout_with_xattr(self, path):
+    def _whiteout_with_xattr(self, path: str) -> None:
         """Create an xattr whiteout, since overlayfs (a container's root) rejects the device."""
         parent, name = split_path(path)
         if not self._has_overlay:
@@ -199,7 +210,7 @@ class Layer:
             os.setxattr(parent, f"{self._xattr}.opaque", b"x")
             self._whiteouts.add(path)
 
-    def _make_opaque(self, directory):
+    def _make_opaque(self, directory: str) -> None:
         """Mark a directory opaque, which hides its contents in lower layers."""
         try:
             os.setxattr(directory, f"{self._xattr}.opaque", b"y")
@@ -212,7 +223,7 @@ class Layer:
             os.unlink(path)  # it would now be listed as a file
             self._whiteouts.remove(path)
 
-    def _make(self, member, path):
+    def _make(self, member: TarInfo, path: str) -> None:
         was_hidden = False
         if os.path.lexists(path):
             old = os.lstat(path)
@@ -252,7 +263,7 @@ class Layer:
             raise LayerError(f"{member.name}: entries of type {member.type!r} are not supported")
         self._set_metadata(member, path)
 
-    def _write(self, member, path):
+    def _write(self, member: TarInfo, path: str) -> None:
         self._bytes_left -= member.size
         if self._bytes_left < 0:
             raise LayerError(f"{member.name}: not enough disk space for the layer")
@@ -264,11 +275,11 @@ class Layer:
         finally:
             os.close(file)
 
-    def _content(self, member):
+    def _content(self, member: TarInfo) -> Iterator[bytes]:
         """Yield a file's data in chunks."""
         if member.sparse is not None:
             content = self._tar.extractfile(member)
-            while data := content.read(CHUNK):
+            while content and (data := content.read(CHUNK)):
                 yield data
             return
         remaining = member.size
@@ -279,7 +290,7 @@ class Layer:
             remaining -= len(data)
             yield data
 
-    def _set_metadata(self, member, path):
+    def _set_metadata(self, member: TarInfo, path: str) -> None:
         """Set owner, mode, xattrs and mtime, in that order: each step may reset the later ones."""
         is_link = member.issym()
         uid, gid = map(min, (member.uid, member.gid), self._last_ids)
@@ -290,7 +301,7 @@ class Layer:
                 raise  # in an unprivileged container, every file keeps the current owner
         if not is_link:
             is_own = member.isdir() and not self._has_overlay  # no capability overrides its mode
-            os.chmod(path, member.mode & 0o7777 | stat.S_IRWXU * is_own)
+            os.chmod(path, member.mode & 0o7777 | (stat.S_IRWXU if is_own else 0))
         for key, value in member.pax_headers.items():
             name = key.removeprefix(XATTR)
             if name != key and not name.startswith(OVERLAY_XATTRS):
@@ -306,119 +317,70 @@ class Layer:
             os.utime(path, (member.mtime, member.mtime), follow_symlinks=False)
 
 
-def mark(path):
+def mark(path: str) -> None:
     """Create an empty file."""
     os.close(os.open(path, os.O_CREAT | os.O_NOFOLLOW, 0o644))
 
 
-def is_machine_root():
-    """Return whether this is real root, not root in a user namespace or restricted container."""
-    with open("/proc/self/uid_map") as file:
-        is_root = os.geteuid() == 0 and file.read().split()[2] == "4294967295"
-    return is_root and bool(capabilities() & CAP_SYS_ADMIN)
-
-
-def last_id(name):
-    """Return the highest ID of a map. In a rootless cluster it also serves all higher IDs."""
-    with open(f"/proc/self/{name}") as file:
-        return max(int(first) + int(count) for first, _, count in map(str.split, file)) - 1
-
-
-def capabilities():
-    """Return the low 32 bits of the effective capability set."""
-    data = (ctypes.c_uint32 * 6)()
-    libc.capget((ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0), data)
-    return data[0]
-
-
-def enter_user_namespace():
-    """Become root of a new user namespace. Raises OSError."""
-    uid, gid = os.geteuid(), os.getegid()
-    if libc.unshare(CLONE_NEWUSER | CLONE_NEWNS):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    for name, text in (("setgroups", "deny"), ("uid_map", f"0 {uid} 1"), ("gid_map", f"0 {gid} 1")):
-        with open(f"/proc/self/{name}", "w") as file:
-            file.write(text)
-
-
-def enter_root(directory):
-    """Chroot into the directory. Raises OSError."""
+def enter_root(directory: str) -> users.Ids:
+    """Chroot into the directory; return the highest IDs that files can get. Raises OSError."""
     if os.geteuid() != 0:
-        enter_user_namespace()
+        users.enter(0, 0)
+    last_ids = users.last_ids()
     os.chroot(directory)
+    return last_ids
 
 
-def can_enter_root(directory):
-    """Try `enter_root` in a child, because a user namespace that is useless cannot be left."""
-    if (child := os.fork()) == 0:
-        try:
-            enter_root(directory)
-            os._exit(0)
-        finally:
-            os._exit(1)
-    return os.waitpid(child, 0)[1] == 0
+def confine(directory: str) -> tuple[users.Ids, str]:
+    """Drop what unpacking does not need.
 
-
-def confine(directory):
-    """Drop what unpacking does not need; return the directory's path, empty after a chroot."""
-    dropped = CAP_SYS_ADMIN * os.path.exists("/proc/sentry-meminfo")  # gVisor's is of no use
-    top = "" if can_enter_root(directory) else os.path.realpath(directory)
-    if not top:
-        enter_root(directory)
+    Return the highest IDs, which also serve all higher ones, and the directory's new path.
+    """
+    is_sandboxed = is_gvisor()  # its CAP_SYS_ADMIN is of no use
+    if namespaces.succeeds(lambda: enter_root(directory)):  # a user namespace cannot be left
+        last_ids, top = enter_root(directory), ""
+    else:
+        last_ids, top = users.last_ids(), os.path.realpath(directory)
     os.chdir("/")
     os.umask(0)
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     sys.meta_path.clear()  # an import would run the layer's code
-    header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
-    retained = KEPT_CAPABILITIES & capabilities() & ~dropped
-    # containers then have a single user, which must own every file
-    if not retained & CAP_SYS_ADMIN:
-        retained &= ~CAP_CHOWN
-    if libc.capset(header, (ctypes.c_uint32 * 6)(retained, retained, 0, 0, 0, 0)):
-        raise LayerError(f"capset: {os.strerror(ctypes.get_errno())}")
-    return top
+    # Without overlays, containers have a single user, which must own every file.
+    has_overlay = capabilities.has(SYS_ADMIN) and not is_sandboxed
+    capabilities.keep_now((*KEPT_CAPABILITIES, *((SYS_ADMIN, CHOWN) if has_overlay else ())))
+    return last_ids, top
 
 
-def main(directory, bytes_max, *packages):
+def unpack(directory: str, bytes_max: int) -> dict[str, Any]:
     """Unpack standard input."""
-    sys.path += packages
-    source = sys.stdin.buffer
+    source = open(0, "rb")  # noqa: SIM115 - until the process exits
     compressed = Stream(source)
-    decompressed = decompress(compressed, source.peek(4)[:4])
-    stream = compressed if decompressed is compressed else Stream(decompressed)
-    is_root, last_ids = is_machine_root(), (last_id("uid_map"), last_id("gid_map"))
-    top = confine(directory)
+    decompressed = decompress(file := cast(IO[bytes], compressed), source.peek(4)[:4])
+    stream = compressed if decompressed is file else Stream(decompressed)
+    last_ids, top = confine(directory)
     implied = set()
     try:
-        tar = tarfile.TarFile(fileobj=stream, encoding="utf-8", errors="surrogateescape")
+        file = cast(IO[bytes], stream)
+        tar = tarfile.TarFile(fileobj=file, encoding="utf-8", errors="surrogateescape")
     except tarfile.ReadError:
         if stream.at:  # zero bytes are a valid empty layer
             raise
     else:
-        layer = Layer(tar, stream, int(bytes_max), last_ids, top, is_root=is_root)
+        layer = Layer(tar, stream, bytes_max, last_ids, top)
         layer.unpack()
         implied = {each.removeprefix(top) for each in layer.implied}
     while stream.read() or compressed.read():  # trailing data is part of the digest
         pass
-    return {
-        "digest": compressed.digest(),
-        "size": compressed.at,
-        "diff_id": stream.digest(),
-        "implied": sorted(implied),
-    }
+    return {"digest": compressed.digest(), "diff_id": stream.digest(), "implied": sorted(implied)}
 
 
-def run(arguments):
+def main(directory: str, bytes_max: str) -> int:
     """Print the result or the error, and return the exit code."""
     try:
-        output, code = json.dumps(main(*arguments)), 0
+        output, code = json.dumps(unpack(directory, int(bytes_max))), 0
     except LayerError as error:
         output, code = str(error), 1
     except Exception as error:
-        output, code = f"damaged: {error or type(error).__name__}", 1
+        output, code = f"damaged: {str(error) or type(error).__name__}", 1
     os.write(1, output.encode(errors="replace"))
     return code
-
-
-if __name__ == "__main__":
-    sys.exit(run(sys.argv[1:]))

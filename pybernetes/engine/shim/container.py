@@ -6,21 +6,13 @@ import socket
 from collections.abc import Mapping
 from typing import NoReturn
 
+from pybernetes.linux import namespaces, prctl
+from pybernetes.linux.libc import call
+
 from . import confine, host, identity
 from .root import make_root
-from .system import (
-    CLONE_NEWCGROUP,
-    CLONE_NEWIPC,
-    CLONE_NEWNET,
-    CLONE_NEWNS,
-    CLONE_NEWUTS,
-    PR_SET_PDEATHSIG,
-    StartError,
-    call,
-    libc,
-)
 from .terminal import make_terminal, set_controlling_terminal
-from .types import Spec, Streams
+from .types import Spec, StartError, Streams, describe
 
 FILE_MODE_MASK = 0o022
 STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -32,7 +24,7 @@ def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoRet
     """Set up and exec the container; never returns. Errors are sent to the shim."""
     try:
         join(spec)
-        libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+        prctl.die_with_parent()
         os.setsid()
         os.umask(FILE_MODE_MASK)
         if spec["mode"] != "plain":
@@ -52,10 +44,8 @@ def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoRet
         apply_identity(spec)
         if shim.recv(1):  # the shim has written state.json
             execute(spec["argv"], spec["env"])
-    except (StartError, OSError) as error:
-        shim.sendall(str(error).encode())
-    except Exception as error:  # a bug; only the shim can report it
-        shim.sendall(f"{type(error).__name__}: {error}".encode())
+    except Exception as error:  # only the shim can report it, even if it is a bug
+        shim.sendall(describe(error).encode())
     os._exit(127)
 
 
@@ -87,14 +77,13 @@ def join(spec: Spec) -> None:
 
 def enter_namespaces(spec: Spec) -> None:
     """Enter the pod's namespaces and create the container's own."""
-    for key, kind in (("netns", CLONE_NEWNET), ("ipcns", CLONE_NEWIPC)):
+    for key in ("netns", "ipcns"):
         if spec.get(key):
-            with open(spec[key]) as file:
-                call("setns", file.fileno(), kind)
-    flags = CLONE_NEWNS | CLONE_NEWUTS
-    flags |= 0 if spec.get("ipcns") or spec.get("host_ipc") else CLONE_NEWIPC
-    flags |= 0 if spec.get("privileged") and spec["mode"] == "root" else CLONE_NEWCGROUP
-    call("unshare", flags)
+            namespaces.enter(spec[key])
+    flags = namespaces.MOUNT | namespaces.UTS
+    flags |= 0 if spec.get("ipcns") or spec.get("host_ipc") else namespaces.IPC
+    flags |= 0 if spec.get("privileged") and spec["mode"] == "root" else namespaces.CGROUP
+    namespaces.unshare(flags)
     hostname = spec["hostname"].encode()
     call("sethostname", hostname, len(hostname))
 
@@ -106,7 +95,7 @@ def apply_identity(spec: Spec) -> None:
     confine.confine(spec)
     identity.take(spec)
     os.chdir(spec["working_dir"] or "/")
-    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # again, because changing the user clears it
+    prctl.die_with_parent()  # again, because changing the user clears it
     confine.finish(spec)
 
 

@@ -10,19 +10,13 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
+from pybernetes.linux import namespaces, prctl
+from pybernetes.linux.pids import exit_descriptor
+
 from . import host
 from .container import apply_identity, execute, join, trace
-from .system import (
-    CLONE_NEWPID,
-    CLONE_NEWUSER,
-    PR_SET_PDEATHSIG,
-    StartError,
-    call,
-    exit_descriptor,
-    libc,
-)
 from .terminal import set_controlling_terminal
-from .types import Spec
+from .types import Spec, StartError, describe
 
 NAMESPACES = ("cgroup", "ipc", "uts", "net", "mnt")
 NS_GET_USERNS = 0xB701
@@ -40,16 +34,15 @@ def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
         spec = json.load(file)
     with open(f"{request['directory']}/state.json") as file:
         container_pid = json.load(file)["pid"]
-    namespaces = []
+    opened_namespaces = []
     try:
         container = exit_descriptor(container_pid)
         # Otherwise it has no namespaces, and those of another user's process cannot be read.
         if spec["mode"] != "plain" or host.can_isolate():
             enter_user_namespace(container_pid)
-            namespaces = open_namespaces(container_pid)
+            opened_namespaces = open_namespaces(container_pid)
             if not shares_namespace(container_pid, "pid"):
-                with open(f"/proc/{container_pid}/ns/pid") as file:
-                    call("setns", file.fileno(), CLONE_NEWPID)
+                namespaces.enter(f"/proc/{container_pid}/ns/pid")
     except OSError as error:  # the container has just exited
         os.write(streams[2], f"cannot enter the container: {error}\n".encode())
         client.sendall(str(NOT_ALLOWED).encode())
@@ -58,8 +51,8 @@ def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
     if pid == 0:
         for number, descriptor in enumerate(streams):
             os.dup2(descriptor, number)
-        os._exit(command(spec, request, container_pid, namespaces))
-    for descriptor in [*streams, *namespaces]:
+        os._exit(command(spec, request, container_pid, opened_namespaces))
+    for descriptor in [*streams, *opened_namespaces]:
         os.close(descriptor)
     poll = select.poll()
     child = exit_descriptor(pid)
@@ -81,7 +74,7 @@ def enter_user_namespace(pid: int) -> None:
     with open(f"/proc/{pid}/ns/mnt") as files:
         owner = fcntl.ioctl(files.fileno(), NS_GET_USERNS)
     if not os.path.samestat(os.fstat(owner), os.stat("/proc/self/ns/user")):
-        call("setns", owner, CLONE_NEWUSER)
+        namespaces.enter(owner)
     os.close(owner)
 
 
@@ -96,21 +89,21 @@ def shares_namespace(pid: int, name: str) -> bool:
     return os.path.samefile(f"/proc/{pid}/ns/{name}", f"/proc/self/ns/{name}")
 
 
-def command(spec: Spec, request: Spec, container_pid: int, namespaces: Sequence[int]) -> int:
+def command(spec: Spec, request: Spec, container_pid: int, entered: Sequence[int]) -> int:
     """Exec the command; return an exit code if that fails."""
-    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+    prctl.die_with_parent()
     os.setsid()
     try:
         join(spec)
         trace(spec, container_pid)
         sys.meta_path.clear()  # from here on an import would run the image's code, as root
-        for descriptor in namespaces:
-            call("setns", descriptor, 0)
+        for descriptor in entered:
+            namespaces.enter(descriptor)
         if request["tty"]:
             set_controlling_terminal()
             spec["env"].setdefault("TERM", "xterm")
         apply_identity(spec)
         execute(request["argv"], spec["env"])
     except (StartError, OSError) as error:
-        os.write(2, f"{error}\n".encode())
+        os.write(2, f"{describe(error)}\n".encode())
         return NOT_ALLOWED if isinstance(error.__cause__, PermissionError) else NOT_FOUND

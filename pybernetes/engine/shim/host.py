@@ -4,25 +4,24 @@ import ctypes
 import os
 import stat
 import struct
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from functools import cache
 
-from pybernetes.linux import users
-
-from .system import (
+from pybernetes.linux import namespaces, users
+from pybernetes.linux.libc import call, libc
+from pybernetes.linux.mounting import (
     MS_NODEV,
     MS_NOSUID,
     MS_RDONLY,
     MS_REC,
     MS_SLAVE,
-    StartError,
-    call,
-    libc,
+    change,
     mount,
-    set_owner,
-    unshare_mounts,
+    mount_overlay,
+    opened,
 )
+
 from .types import Spec
 
 NOBODY = 65535
@@ -33,56 +32,45 @@ LANDLOCK_ABI_MIN = 2
 """The minimum Landlock ABI version; version 1 forbids moving files between directories."""
 
 
-@contextmanager
-def opened(path: str) -> Iterator[str]:
-    """Yield a name for a path that needs no escaping, and no access to the directories above."""
-    descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW)
-    try:
-        yield f"/proc/self/fd/{descriptor}"
-    finally:
-        os.close(descriptor)
-
-
 def mount_public(source: str, work_dir: str) -> str:
     """Mount a read-only view of a directory's world-readable files; return its path.
 
     An overlay reads its layers with the mounting user's credentials. This one is mounted as a user
     who owns nothing, so root of a container cannot read private files through it, including those
-    created later. Raises StartError. `work_dir` is a new directory on a tmpfs.
+    created later. Raises OSError. `work_dir` is a new directory on a tmpfs.
     """
     for name in ("empty", "public"):
         os.makedirs(f"{work_dir}/{name}")
     with opened(source) as top, opened(f"{work_dir}/empty") as bottom, opened(work_dir) as work_fd:
         with suppress(PermissionError):  # this user namespace has no groups
             os.setgroups([])
-        set_owner(NOBODY)
+        users.set_owner(NOBODY)
         try:
-            mount("overlay", f"{work_fd}/public", "overlay", MS_RDONLY, f"lowerdir={top}:{bottom}")
+            mount_overlay([top, bottom], f"{work_fd}/public", MS_RDONLY)
         finally:
-            set_owner(0)
+            users.set_owner(0)
     return f"{work_dir}/public"
 
 
 def mount_writable(
     source: str, work_dir: str, flags: int, options: str, *, public_only: bool
 ) -> str:
-    """Mount a writable overlay of `source` in `work_dir`; return its path. Raises StartError."""
+    """Mount a writable overlay of `source` in `work_dir`; return its path. Raises OSError."""
     for name in ("upper", "root"):
         os.makedirs(f"{work_dir}/{name}", 0o755, exist_ok=True)
 
-    def mount_overlay(lower: str, work: str) -> None:
+    def mount_on(lower: str, work: str) -> None:
         # a failed mount attempt leaves its work directory unusable
         os.makedirs(f"{work_dir}/{work}", exist_ok=True)
-        with opened(lower) as low, opened(work_dir) as work_fd:
-            layers = f"lowerdir={low},upperdir={work_fd}/upper,workdir={work_fd}/{work}"
-            mount("overlay", f"{work_dir}/root", "overlay", flags, f"{options},{layers}")
+        upper = {"upperdir": f"{work_dir}/upper", "workdir": f"{work_dir}/{work}"}
+        mount_overlay([lower], f"{work_dir}/root", flags, options, **upper)
 
     if public_only:
         # Overlays stack two deep: if the host's files are on one, only the masks protect them.
-        with suppress(StartError):
-            mount_overlay(mount_public(source, work_dir), "public-work")
+        with suppress(OSError):
+            mount_on(mount_public(source, work_dir), "public-work")
             return f"{work_dir}/root"
-    mount_overlay(source, "work")
+    mount_on(source, "work")
     return f"{work_dir}/root"
 
 
@@ -96,7 +84,7 @@ def mask(paths: Sequence[str]) -> list[str]:
     for path in covered:
         try:
             mount("tmpfs", path, "tmpfs", MS_NOSUID | MS_NODEV, "mode=1777,size=64m")
-        except StartError:
+        except OSError:
             if os.path.exists(path):
                 raise
     return covered
@@ -106,22 +94,15 @@ def isolate(masked: Sequence[str]) -> None:
     """Mask directories for a container that otherwise shares the host's files and processes."""
     if os.geteuid() != 0:  # a process in a user namespace cannot inspect those outside it
         users.enter(os.geteuid(), os.getegid())
-    unshare_mounts()
-    mount(None, "/", None, MS_REC | MS_SLAVE)
+    namespaces.unshare(namespaces.MOUNT)
+    change("/", MS_REC | MS_SLAVE)
     mask(masked)
 
 
 @cache
 def can_isolate() -> bool:
-    """Return whether the kernel allows `isolate`. Tried in a child, because it cannot be undone."""
-    child = os.fork()
-    if child == 0:
-        try:
-            isolate(["/tmp"])
-            os._exit(0)
-        finally:
-            os._exit(1)
-    return os.waitpid(child, 0)[1] == 0
+    """Return whether the kernel allows `isolate`."""
+    return namespaces.succeeds(lambda: isolate(["/tmp"]))
 
 
 def is_isolated(spec: Spec) -> bool:

@@ -5,12 +5,9 @@ import stat
 from collections.abc import Callable
 from contextlib import suppress
 
-from pybernetes.linux import users
+from pybernetes.linux import namespaces, prctl, users
 
-from .system import CLONE_NEWUSER, StartError, call
-from .types import Spec
-
-PR_SET_DUMPABLE = 4
+from .types import Spec, StartError
 
 
 def complete(spec: Spec, locate: Callable[[str], str] = str) -> None:
@@ -59,7 +56,7 @@ def has_own_ids(spec: Spec) -> bool:
     if spec["mode"] != "user":
         return not spec.get("users")
     uid, gid = spec["uid"] or 0, spec["gid"] or 0
-    is_mapped = uid <= users.last_id("uid_map") and gid <= users.last_id("gid_map")
+    is_mapped = uid <= users.last_ids().uid and gid <= users.last_ids().gid
     return has_real_ids(spec) and is_mapped
 
 
@@ -75,7 +72,7 @@ def take(spec: Spec) -> None:
         with suppress(PermissionError):  # without CAP_CHOWN only /dev/stdout cannot be opened
             chown_streams(uid)
     if spec.get("users"):  # from here on, IDs are those of the pod's user namespace
-        call("setns", spec["users"], CLONE_NEWUSER)
+        namespaces.enter(spec["users"])
         uid, gid = uid or 0, gid or 0
     if spec["mode"] == "plain" and uid is None and gid is None and not groups:
         return
@@ -87,13 +84,13 @@ def take_rootless(uid: int, gid: int, groups: list[int], *, is_real: bool) -> No
 
     Without real IDs, the nearest are always root's.
     """
-    last_uid, last_gid = users.last_id("uid_map"), users.last_id("gid_map")
+    last_uid, last_gid = users.last_ids()
     nearest = (min(uid, last_uid), min(gid, last_gid)) if is_real else (0, 0)
     if is_real or nearest == (uid, gid):
         chown_streams(nearest[0])
         switch(*nearest, [min(each, last_gid) for each in groups])
     if nearest != (uid, gid):
-        call("prctl", PR_SET_DUMPABLE, 1, 0, 0, 0)  # or the ID maps would belong to root
+        prctl.prctl(prctl.SET_DUMPABLE)  # or the ID maps would belong to root
         users.enter(uid, gid)
 
 

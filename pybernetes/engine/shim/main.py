@@ -3,8 +3,8 @@
 import os
 import sys
 
-sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from shim.system import MS_RDONLY, StartError, copy_mount  # type: ignore[import-not-found]
+sys.path.append(os.path.abspath(f"{__file__}/../../../.."))  # a bare interpreter has no packages
+from pybernetes.linux.mounting import MS_RDONLY, copy_mount
 
 
 def protect() -> None:
@@ -17,13 +17,13 @@ def protect() -> None:
         return
     try:
         copy = copy_mount(os.path.realpath("/proc/self/exe"), MS_RDONLY, deep=False)
-    except StartError:  # without the right to mount, root's files are not at risk
+    except OSError:  # without the right to mount, root's files are not at risk
         return
     os.execv(f"/proc/self/fd/{copy}", sys.orig_argv)
 
 
 if __name__ == "__main__":
     protect()
-    from shim.server import serve  # type: ignore[import-not-found]
+    from pybernetes.engine.shim.server import serve
 
     sys.exit(serve())

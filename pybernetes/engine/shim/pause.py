@@ -3,34 +3,70 @@
 import os
 import signal
 import socket
+from contextlib import suppress
 
-from pybernetes.linux import users
-
-from .confine import retain_only
-from .system import (
-    CLONE_NEWNS,
-    CLONE_NEWPID,
-    MNT_DETACH,
+from pybernetes.linux import capabilities, namespaces, prctl, users
+from pybernetes.linux.mounting import (
+    MS_BIND,
     MS_PRIVATE,
     MS_RDONLY,
     MS_REC,
-    PR_SET_PDEATHSIG,
-    call,
-    libc,
+    change,
     mount,
-    pivot_root,
+    pivoted,
 )
 
+from .types import StartError
+
 NOBODY = 65535
+USERS = 1 << 16
+"""UIDs per pod, as in the kubelet."""
+
+
+def create_users(directory: str, first: int, client: socket.socket) -> int:
+    """Create a pod's user namespace, mapped to the host UIDs from `first` on.
+
+    It and its network and IPC namespaces are bind-mounted at `userns`, `netns` and `ipcns`. Sends
+    `ok` to the client.
+    """
+    parent_socket, child_socket = socket.socketpair()
+    pid = os.fork()
+    if pid == 0:
+        parent_socket.close()
+        with suppress(OSError):  # the parent sees EOF if this fails
+            for kinds in (namespaces.USER, namespaces.NET | namespaces.IPC):
+                namespaces.unshare(kinds)
+                child_socket.sendall(b"1")
+                child_socket.recv(1)
+        os._exit(0)
+    child_socket.close()
+    try:
+        if not parent_socket.recv(1):
+            raise StartError("user namespaces are not available")
+        for name in ("uid_map", "gid_map"):
+            with open(f"/proc/{pid}/{name}", "w") as file:
+                file.write(f"0 {first} {USERS}")
+        parent_socket.sendall(b"1")
+        if not parent_socket.recv(1):
+            raise StartError("namespaces cannot be created inside a user namespace")
+        for name in ("user", "net", "ipc"):
+            path = f"{directory}/{name}ns"
+            os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
+            mount(f"/proc/{pid}/ns/{name}", path, flags=MS_BIND)
+    finally:
+        parent_socket.close()
+        os.waitpid(pid, 0)
+    client.sendall(b"ok")
+    return 0
 
 
 def pause(client: socket.socket) -> int:
     """Fork the pause process, send its PID to the client, and wait for it to exit."""
-    call("unshare", CLONE_NEWPID)
+    namespaces.unshare(namespaces.PID)
     pid = os.fork()
     if pid == 0:
         client.close()
-        libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+        prctl.die_with_parent()
         drop_privileges()
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps adopted orphans
         while True:
@@ -43,16 +79,14 @@ def pause(client: socket.socket) -> int:
 
 def drop_privileges() -> None:
     """Drop all mounts and privileges, which containers could otherwise reach through /proc."""
-    uid, gid = min(NOBODY, users.last_id("uid_map")), min(NOBODY, users.last_id("gid_map"))
+    uid, gid = (min(NOBODY, last) for last in users.last_ids())
     if users.may_set_groups():
         os.setgroups([])
-    call("unshare", CLONE_NEWNS)
-    mount(None, "/", None, MS_REC | MS_PRIVATE)
+    namespaces.unshare(namespaces.MOUNT)
+    change("/", MS_REC | MS_PRIVATE)
     mount("tmpfs", "/tmp", "tmpfs", MS_RDONLY, "size=4k")
-    os.fchdir(pivot_root("/tmp"))
-    call("umount2", b".", MNT_DETACH)
-    os.chdir("/")
-    retain_only(())
+    with pivoted("/tmp"):
+        capabilities.keep_after_exec(())
     os.setresgid(gid, gid, gid)
     os.setresuid(uid, uid, uid)
-    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # again, because changing the user clears it
+    prctl.die_with_parent()  # again, because changing the user clears it

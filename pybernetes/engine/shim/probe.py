@@ -3,21 +3,15 @@
 import errno
 import os
 
-from pybernetes.linux import users
-
-from .system import (
-    CLONE_NEWIPC,
-    CLONE_NEWPID,
-    CLONE_NEWUSER,
-    CLONE_NEWUTS,
+from pybernetes.linux import namespaces, users
+from pybernetes.linux.mounting import (
     MS_NODEV,
     MS_NOEXEC,
     MS_NOSUID,
     MS_PRIVATE,
     MS_REC,
-    call,
+    change,
     mount,
-    unshare_mounts,
 )
 
 ALLOWED, NO_USER_NAMESPACE, NO_CAPABILITIES, NO_MOUNTS, LIMIT_REACHED = range(5)
@@ -31,16 +25,18 @@ def probe(*, is_root: bool, extra_flags: int = 0) -> int:
     try:
         if not is_root:
             uid, gid = os.geteuid(), os.getegid()
-            call("unshare", CLONE_NEWUSER)
+            namespaces.unshare(namespaces.USER)
             # Ubuntu allows creating the namespace, but grants no capabilities in it
             result = NO_CAPABILITIES
             users.map_single_user(0, uid, 0, gid)
-        unshare_mounts(CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | extra_flags)
+        namespaces.unshare(
+            namespaces.MOUNT | namespaces.PID | namespaces.IPC | namespaces.UTS | extra_flags
+        )
         result = NO_MOUNTS
         if (first := os.fork()) != 0:
             result = wait(first)
         else:  # an engine that masks parts of /proc thereby forbids mounting a new /proc
-            mount(None, "/", None, MS_REC | MS_PRIVATE)
+            change("/", MS_REC | MS_PRIVATE)
             mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC)
             result = ALLOWED
     except OSError as error:

@@ -6,9 +6,7 @@ from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 
 from pybernetes.linux import users
-
-from .system import (
-    MNT_DETACH,
+from pybernetes.linux.mounting import (
     MS_BIND,
     MS_NODEV,
     MS_NOEXEC,
@@ -16,15 +14,17 @@ from .system import (
     MS_RDONLY,
     MS_REC,
     MS_REMOUNT,
-    StartError,
-    call,
+    NOSUID_NODEV_NOEXEC,
+    Mounted,
+    change,
     copy_mount,
     mount,
     put_mount,
+    unmount,
 )
-from .types import Device, Mounted, Spec
 
-NOSUID_NODEV_NOEXEC = MS_NOSUID | MS_NODEV | MS_NOEXEC
+from .types import Device, Spec, StartError
+
 MASKED = (
     *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
     *("/proc/latency_stats", "/proc/sched_debug", "/proc/scsi", "/proc/timer_list"),
@@ -63,20 +63,20 @@ def make_sys(groups: Sequence[Mounted], host_sys: str, spec: Spec) -> None:
     make_mount_point("/sys")
     try:
         mount("sysfs", "/sys", "sysfs", flags)
-    except StartError:  # rootless: in the host's network, or if parts of its /sys are masked
+    except OSError:  # rootless: in the host's network, or if parts of its /sys are masked
         if spec["mode"] == "root":
             raise
         copy_sys(host_sys, flags)
     is_v1 = bool(groups) and groups[0][0] != CGROUPS  # cgroup v1: one directory per hierarchy
     if is_v1:
         mount("tmpfs", CGROUPS, "tmpfs", NOSUID_NODEV_NOEXEC, "mode=755,size=64k")
-    for path, kind, options in groups:
+    for path, kind, options, *_ in groups:
         os.makedirs(path, exist_ok=True)
         # Rootless, a sandbox may forbid it. Programs then find no limits, as without cgroups.
-        with suppress(StartError) if spec["mode"] == "user" else nullcontext():
+        with suppress(OSError) if spec["mode"] == "user" else nullcontext():
             mount(kind, path, kind, flags, options)
     if is_v1:
-        mount(None, CGROUPS, None, MS_BIND | MS_REMOUNT | flags)
+        change(CGROUPS, MS_BIND | MS_REMOUNT | flags)
 
 
 def copy_sys(host_sys: str, flags: int) -> None:
@@ -89,28 +89,28 @@ def copy_sys(host_sys: str, flags: int) -> None:
     for name in sorted(set(os.listdir(host_sys)) - {"fs"}):
         os.mkdir(f"/sys/{name}")
         put_mount(copy_mount(f"{host_sys}/{name}", MS_RDONLY), f"/sys/{name}")
-    mount(None, "/sys", None, MS_BIND | MS_REMOUNT | flags)
+    change("/sys", MS_BIND | MS_REMOUNT | flags)
 
 
 def mask() -> None:
     """Mask sensitive paths and make the protected ones read-only."""
     for path in filter(os.path.exists, PROTECTED):
-        mount(path, path, None, MS_BIND | MS_REC)
-        mount(None, path, None, MS_BIND | MS_REMOUNT | MS_RDONLY | NOSUID_NODEV_NOEXEC)
+        mount(path, path, flags=MS_BIND | MS_REC)
+        change(path, MS_BIND | MS_REMOUNT | MS_RDONLY | NOSUID_NODEV_NOEXEC)
     for path in filter(os.path.exists, MASKED):
         if os.path.isdir(path):
             mount("tmpfs", path, "tmpfs", NOSUID_NODEV_NOEXEC | MS_RDONLY, "size=4k")
         else:
-            mount("/dev/null", path, None, MS_BIND)
+            mount("/dev/null", path, flags=MS_BIND)
 
 
 def cgroup_mounts(mounted: Sequence[Mounted]) -> list[Mounted]:
     """Return (path, type, options) of each hierarchy of the cgroup version in use, as runc."""
     mounts = []
-    for path, kind, options in mounted:
+    for path, kind, options, *_ in mounted:
         if kind in ("cgroup", "cgroup2") and path.startswith(CGROUPS):
             valid = [each for each in options.split(",") if not each.startswith(IGNORED)]
-            mounts.append((path, kind, ",".join(valid)))
+            mounts.append(Mounted(path, kind, ",".join(valid)))
     # On a hybrid host, programs that find a cgroup2 mount would look for their limits there.
     unified = [each for each in mounts if each[0] == CGROUPS]
     return unified or [each for each in mounts if each[1] == "cgroup"]
@@ -139,7 +139,7 @@ def devices(spec: Spec) -> dict[str, int]:
             os.chown(path, device.st_uid, device.st_gid)
             os.chmod(path, stat.S_IMODE(device.st_mode))
             mount_fds[target] = copy_mount(path)
-    call("umount2", os.fsencode(spec["scratch"]), MNT_DETACH)
+    unmount(spec["scratch"])
     return mount_fds
 
 
@@ -168,7 +168,7 @@ def make_devices(spec: Spec, extra: Sequence[Device]) -> None:
         os.symlink(target, f"/dev/{name}")
     for name in ("pts", "mqueue", "shm"):
         os.mkdir(f"/dev/{name}")
-    group = f",gid={owner + TTY}" if users.last_id("gid_map") >= TTY else ""
+    group = f",gid={owner + TTY}" if users.last_ids().gid >= TTY else ""
     options = f"newinstance,ptmxmode=0666,mode=0620{group}"
     mount("devpts", "/dev/pts", "devpts", MS_NOSUID | MS_NOEXEC, options)
     if not (spec["mode"] == "user" and spec.get("host_ipc")):  # only root may mount the host's

@@ -7,22 +7,11 @@ symlink in an image or volume can escape to the host.
 import os
 import stat
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 
-from . import host
-from .pseudo import (
-    NOSUID_NODEV_NOEXEC,
-    cgroup_mounts,
-    devices,
-    host_devices,
-    make_devices,
-    make_mount_point,
-    make_sys,
-    mask,
-)
-from .system import (
-    MNT_DETACH,
+from pybernetes.linux import users
+from pybernetes.linux.mounting import (
     MS_BIND,
     MS_NODEV,
     MS_NOEXEC,
@@ -32,16 +21,30 @@ from .system import (
     MS_REC,
     MS_REMOUNT,
     MS_SLAVE,
-    StartError,
-    call,
+    NOSUID_NODEV_NOEXEC,
+    Mounted,
+    below,
+    change,
     copy_mount,
+    is_below,
     mount,
-    pivot_root,
+    mount_overlay,
+    opened,
+    pivoted,
     put_mount,
-    read_mounts,
-    set_owner,
 )
-from .types import Mounted, Spec
+
+from . import host
+from .pseudo import (
+    cgroup_mounts,
+    devices,
+    host_devices,
+    make_devices,
+    make_mount_point,
+    make_sys,
+    mask,
+)
+from .types import Spec, StartError
 
 PSEUDO_NAMES = """
 autofs binfmt_misc bpf cgroup cgroup2 configfs debugfs devpts devtmpfs efivarfs fusectl hugetlbfs
@@ -62,55 +65,46 @@ def make_root(spec: Spec) -> None:
     """Build the container's root file system and pivot into it; writes stay private."""
     volumes = [(each["target"], volume(each, spec)) for each in in_order(spec["mounts"])]
     volumes = shared_etc(spec) + volumes
-    is_root, mounted = spec["mode"] == "root", read_mounts()
+    is_root, mounted = spec["mode"] == "root", below("/")
     is_on_host = not spec.get("layers")
     is_privileged = bool(spec.get("privileged"))
     extra_devices = host_devices() if is_privileged and is_root else []
     trees = {"/dev/shm": copy_mount(spec["shm"])} if spec.get("shm") else {}
-    mount(None, "/", None, MS_REC | MS_PRIVATE)
+    change("/", MS_REC | MS_PRIVATE)
     trees |= devices(spec)
     overlay(spec)
     mounts = host_mounts(mounted, spec) if is_on_host and is_root else {}
     shared = shared_trees(spec) if is_on_host else {}
     sys.meta_path.clear()  # from here on an import would run the image's code, as root
-    old = pivot_root(f"{spec['scratch']}/root")
-    empty = fill_with_host(mounts, shared, spec) if is_on_host else []
-    writable = ["/", *(each for each in empty if not is_below(each, dict(volumes)))]
-    make_mount_point("/proc")
-    mount("proc", "/proc", "proc", NOSUID_NODEV_NOEXEC)
-    make_sys(cgroup_mounts(mounted), f"/proc/self/fd/{old}/sys", spec)
-    make_devices(spec, extra_devices)
-    for target, tree in trees.items():
-        put(tree, target)
-    if spec.get("masked_proc", True) and not is_privileged:
-        mask()
-    set_owner(spec.get("first_user", 0))
-    for path, text in spec["files"].items():
-        replace_file(path, text)
-    make_directory(spec["working_dir"] or "/")
-    for target, tree in volumes:
-        put(tree, target)
-    for path in spec.get("volumes") or ():  # declared by the image; their contents are kept
-        make_directory(path)
-        if spec.get("read_only_root"):
-            mount(path, path, None, MS_BIND)
-    for target in filter(is_mount, writable) if spec.get("read_only_root") else ():
-        mount(None, target, None, MS_BIND | MS_REMOUNT | MS_RDONLY | flags_of(target))
-    set_owner(0)
-    os.fchdir(old)
-    call("umount2", b".", MNT_DETACH)
-    os.close(old)
-    os.chdir("/")
+    with pivoted(f"{spec['scratch']}/root") as old:
+        empty = fill_with_host(mounts, shared, spec) if is_on_host else []
+        writable = ["/", *(each for each in empty if not is_below(each, *dict(volumes)))]
+        make_mount_point("/proc")
+        mount("proc", "/proc", "proc", NOSUID_NODEV_NOEXEC)
+        make_sys(cgroup_mounts(mounted), f"{old}/sys", spec)
+        make_devices(spec, extra_devices)
+        for target, tree in trees.items():
+            put(tree, target)
+        if spec.get("masked_proc", True) and not is_privileged:
+            mask()
+        users.set_owner(spec.get("first_user", 0))
+        for path, text in spec["files"].items():
+            replace_file(path, text)
+        make_directory(spec["working_dir"] or "/")
+        for target, tree in volumes:
+            put(tree, target)
+        for path in spec.get("volumes") or ():  # declared by the image; their contents are kept
+            make_directory(path)
+            if spec.get("read_only_root"):
+                mount(path, path, flags=MS_BIND)
+        for target in filter(is_mount, writable) if spec.get("read_only_root") else ():
+            change(target, MS_BIND | MS_REMOUNT | MS_RDONLY | flags_of(target))
+        users.set_owner(0)
 
 
 def is_mount(path: str) -> bool:
     """Return whether a path is the root, or a mount that no later one has covered."""
     return path == "/" or os.path.ismount(path)
-
-
-def is_below(path: str, tops: Iterable[str]) -> bool:
-    """Return whether a path equals or is below one of `tops`."""
-    return any(f"{path}/".startswith(f"{top.rstrip('/')}/") for top in tops)
 
 
 def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: Spec) -> list[str]:
@@ -141,23 +135,24 @@ def overlay(spec: Spec) -> None:
     if not layers:
         mount_scratch(spec)
         if spec["mode"] == "root":
-            lower = mapped("/", base, spec)
-            host.mount_writable(lower, base, flags, options, public_only=spec["public_only"])
+            top = mapped("/", base, spec)
+            host.mount_writable(top, base, flags, options, public_only=spec["public_only"])
         else:
-            mount(f"{base}/root", f"{base}/root", None, MS_BIND)  # pivot_root needs a mount point
+            mount(f"{base}/root", f"{base}/root", flags=MS_BIND)  # pivot_root needs a mount point
             overlay_each(base, options)
         return
     common_dir = os.path.commonpath([os.path.dirname(each) for each in layers])
-    # relative names, since the options must fit into one page
-    os.chdir(mapped(common_dir, base, spec))
-    lower = ":".join(escaped(os.path.relpath(each, common_dir)) for each in layers)
-    dirs = f"lowerdir={lower},upperdir={escaped(base)}/upper,workdir={escaped(base)}/work"
-    make_scratch(spec)
-    with suppress(StartError):  # not every file system can be an overlay's upper layer
-        mount("overlay", f"{base}/root", "overlay", flags, f"{options},{dirs}")
-        return
-    mount_scratch(spec)
-    mount("overlay", f"{base}/root", "overlay", flags, f"{options},{dirs}")
+    top = mapped(common_dir, base, spec)
+    # open, because the scratch tmpfs would cover an ID-mapped mount
+    with opened(top) as top:
+        lower = [f"{top}/{os.path.relpath(each, common_dir)}" for each in layers]
+        upper = {"upperdir": f"{base}/upper", "workdir": f"{base}/work"}
+        make_scratch(spec)
+        try:
+            mount_overlay(lower, f"{base}/root", flags, options, **upper)
+        except OSError:  # not every file system can be an overlay's upper layer
+            mount_scratch(spec)
+            mount_overlay(lower, f"{base}/root", flags, options, **upper)
 
 
 def overlay_options(spec: Spec) -> str:
@@ -167,10 +162,10 @@ def overlay_options(spec: Spec) -> str:
 
 def mapped(path: str, work_dir: str, spec: Spec) -> str:
     """Return an ID-mapped mount of a directory if the pod has a user namespace."""
-    if not spec.get("users"):
+    if not spec.get("userns"):
         return path
     os.makedirs(f"{work_dir}/lower")
-    put_mount(copy_mount(path, deep=False, users=spec["users"]), f"{work_dir}/lower")
+    put_mount(copy_mount(path, deep=False, userns=spec["userns"]), f"{work_dir}/lower")
     return f"{work_dir}/lower"
 
 
@@ -200,34 +195,28 @@ def overlay_each(base: str, options: str) -> None:
         elif os.path.isdir(source) and source not in ("/proc", "/sys", "/dev"):
             for each in ("root", "upper", "work"):
                 os.mkdir(f"{base}/{each}/{name}", 0o755)
-            upper = f"upperdir={escaped(base)}/upper/{name},workdir={escaped(base)}/work/{name}"
+            upper = {"upperdir": f"{base}/upper/{name}", "workdir": f"{base}/work/{name}"}
             try:
-                lower = f"lowerdir={escaped(source)}"
-                mount("overlay", target, "overlay", MS_NODEV, f"{options},{lower},{upper}")
-            except StartError:
+                mount_overlay([source], target, MS_NODEV, options, **upper)
+            except OSError:
                 put_mount(copy_mount(source, MS_RDONLY), target)
-
-
-def escaped(path: str) -> str:
-    """Escape a path for overlayfs mount options."""
-    return path.replace("\\", "\\\\").replace(",", "\\,").replace(":", "\\:")
 
 
 def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
     """Clone the host's mounts of real file systems non-recursively, parents first."""
     excluded = [*spec["hidden"], *spec["masked"], *spec["files"]]  # a container mounts /etc/hosts
-    kinds = {target: kind for target, kind, _ in mounted if kind not in PSEUDO and target != "/"}
+    kinds = {target: kind for target, kind, *_ in mounted if kind not in PSEUDO and target != "/"}
     copies = {}
     for number, target in enumerate(sorted(kinds)):
         # Skip mounts that even root cannot access, such as some users' own mounts.
-        if is_below(target, excluded) or not os.access(target, os.F_OK):
+        if is_below(target, *excluded) or not os.access(target, os.F_OK):
             continue
         work_dir, source = f"{spec['scratch']}/mounts/{number}", target
         if os.path.isdir(target):
             source = mapped_if_possible(target, work_dir, spec)
             # squashfs mounts are packages, and there are often many
             if spec["public_only"] and kinds[target] != "squashfs":
-                with suppress(StartError):  # not every file system can be a layer: masks remain
+                with suppress(OSError):  # not every file system can be a layer: masks remain
                     source = host.mount_public(source, work_dir)
         elif spec["public_only"] and not os.stat(target).st_mode & stat.S_IROTH:
             continue
@@ -252,7 +241,7 @@ def shared_trees(spec: Spec) -> dict[str, Tree]:
                     lower, work_dir, MS_NODEV, options, public_only=public_only
                 )
                 trees[path] = copy_mount(top)
-            except StartError:  # rootless, a directory with mounts below it cannot be a layer
+            except OSError:  # rootless, a directory with mounts below it cannot be a layer
                 trees[path] = copy_mount(path, MS_RDONLY | MS_NODEV)
     return trees
 
@@ -261,7 +250,7 @@ def mapped_if_possible(path: str, work_dir: str, spec: Spec) -> str:
     """Like `mapped`; without ID-mapping support, the files appear owned by `nobody`."""
     try:
         return mapped(path, work_dir, spec)
-    except StartError:
+    except OSError:
         return path
 
 
@@ -276,15 +265,15 @@ def volume(mount_spec: Spec, spec: Spec) -> int:
     propagation = PROPAGATION[mount_spec.get("propagation", "")]
     top = MS_RDONLY if mount_spec["read_only"] else 0
     attributes |= top if mount_spec.get("recursive_read_only") else 0
-    source, users = mount_spec["source"], spec.get("users", 0)
+    source, userns = mount_spec["source"], spec.get("userns") or ""
     with unchanged(source) if mount_spec.get("is_resolved") else nullcontext(source) as path:
-        return copy_mount(path, attributes, top=top, propagation=propagation, users=users)
+        return copy_mount(path, attributes, top=top, propagation=propagation, userns=userns)
 
 
 @contextmanager
 def unchanged(source: str) -> Iterator[str]:
     """Hold a subPath open, unless another container has put a symlink in it since its check."""
-    with host.opened(source) as path:
+    with opened(source, os.O_NOFOLLOW) as path:
         if os.readlink(path) != source or stat.S_ISLNK(os.stat(path).st_mode):
             raise StartError(f"mounting {source}: the subPath has changed since it was checked")
         yield path
@@ -330,9 +319,9 @@ def make_directory(path: str) -> None:
         os.makedirs(path, 0o755, exist_ok=True)
     except PermissionError:
         while not os.path.exists(path):
-            path, below = os.path.dirname(path), path
+            path, missing = os.path.dirname(path), path
         make_writable(path)
-        make_directory(below)
+        make_directory(missing)
 
 
 def make_writable(directory: str) -> None:
@@ -342,7 +331,7 @@ def make_writable(directory: str) -> None:
     names = []
     with suppress(PermissionError):  # the directory is private, so the container gets an empty one
         names = os.listdir(directory)
-    mount(directory, original, None, MS_BIND | MS_REC)
+    mount(directory, original, flags=MS_BIND | MS_REC)
     mount("tmpfs", directory, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
     for name in names:
         entry = f"{original}/{name}"

@@ -12,14 +12,14 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 
-from pybernetes.linux import users
+from pybernetes.linux import namespaces, users
+from pybernetes.linux.pids import exit_descriptor
 
 from .console import READ_BYTES, Console, listen, streams
 from .container import TERMINAL, container
 from .descriptors import receive
 from .log import Log, now
-from .system import CLONE_NEWPID, CLONE_NEWUSER, StartError, call, exit_descriptor
-from .types import Spec
+from .types import Spec, StartError
 
 LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
 SHIM_OOM_SCORE_ADJ = "-999"
@@ -90,8 +90,7 @@ def enter_user_namespace(spec: Spec) -> None:
     if spec.get("inside_userns"):
         return
     if spec.get("cluster_userns"):
-        with open(spec["cluster_userns"]) as file:
-            call("setns", file.fileno(), CLONE_NEWUSER)
+        namespaces.enter(spec["cluster_userns"])
     elif spec["mode"] == "user":
         users.enter_own()
 
@@ -99,10 +98,9 @@ def enter_user_namespace(spec: Spec) -> None:
 def enter_pid_namespace(spec: Spec) -> None:
     """Set the child's PID namespace: a new one, the pod's, or that of a target container."""
     if spec.get("target_pid") or spec.get("pidns"):
-        with open(spec.get("pidns") or f"/proc/{spec['target_pid']}/ns/pid") as file:
-            call("setns", file.fileno(), CLONE_NEWPID)
+        namespaces.enter(spec.get("pidns") or f"/proc/{spec['target_pid']}/ns/pid")
     elif spec["mode"] != "plain" and not spec.get("host_pid"):
-        call("unshare", CLONE_NEWPID)
+        namespaces.unshare(namespaces.PID)
 
 
 def wait_for_exec(child: socket.socket) -> tuple[int | None, bytes]:

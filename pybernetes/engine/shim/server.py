@@ -15,16 +15,15 @@ import struct
 import sys
 from contextlib import suppress
 
-from pybernetes.linux import users
+from pybernetes.linux.libc import libc
 
 from . import host
 from .descriptors import receive
 from .enter import enter
-from .pause import pause
+from .pause import create_users, pause
 from .probe import probe
 from .run import run
-from .system import StartError, libc
-from .types import Spec
+from .types import Spec, describe
 
 LENGTH = struct.Struct(">I")
 DESCRIPTORS_MAX = 3
@@ -70,7 +69,7 @@ def handle(client: socket.socket) -> int:
             case "pause":
                 return pause(client)
             case "users":
-                return users.create_for_pod(request["directory"], request["first"], client)
+                return create_users(request["directory"], request["first"], client)
             case "probe":
                 client.sendall(b"%d" % probe(is_root=request["is_root"]))
                 return 0
@@ -87,12 +86,9 @@ def handle(client: socket.socket) -> int:
                 return 0
             case "enter":
                 return enter(request, descriptors, client)
-    except (StartError, OSError) as error:
-        with suppress(OSError):  # the client has disconnected
-            client.sendall(str(error).encode())
-    except Exception as error:  # a bug; only the agent can report it
-        with suppress(OSError):
-            client.sendall(f"{type(error).__name__}: {error}".encode())
+    except Exception as error:  # only the client can report it, even if it is a bug
+        with suppress(OSError):  # it has disconnected
+            client.sendall(describe(error).encode())
     return 1
 
 

@@ -8,7 +8,6 @@ standard input, and prints warnings. Both exit with the cause of a failure.
 
 import os
 import select
-import signal
 import subprocess
 import sys
 from collections import deque
@@ -22,7 +21,7 @@ import msgspec
 
 from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.linux.libc import checked, libc
+from pybernetes.linux.prctl import die_with_parent
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -35,7 +34,6 @@ FRAME_BYTES_MAX: Final = 64 << 20
 LEVEL: Final = 1
 THREADS: Final = min(4, os.cpu_count() or 1)
 """Compression is quick and parallel, because containers are paused meanwhile."""
-PR_SET_PDEATHSIG: Final = 1
 
 T = TypeVar("T")
 Places = Mapping[str, Sequence[tuple[int, int]]]
@@ -113,7 +111,6 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
     """Run the command of a program."""
     # Linux only; `backup` imports this module on macOS too
     from pybernetes.engine.host.restrictions import restriction
-    from pybernetes.engine.shim import system
     from pybernetes.linux import users
 
     command, data_dir, *descriptor = sys.argv[1:]
@@ -128,7 +125,7 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
             places = msgspec.json.decode(sys.stdin.buffer.read())
             with decoding():
                 unpack(Path(data_dir), Source(int(descriptor[0]), places))
-    except (OSError, ClusterError, system.StartError) as error:
+    except (OSError, ClusterError) as error:
         cause, path = getattr(error, "strerror", None), getattr(error, "filename", None)
         sys.exit(f"{str(path)!r}: {cause}" if isinstance(path, Path) else cause or str(error))
 
@@ -138,7 +135,7 @@ def end_with_parent(descriptor: int) -> None:
 
     `descriptor` is a pipe or socket to the parent, which shows whether it has ended already.
     """
-    checked(libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
+    die_with_parent()
     (poller := select.poll()).register(descriptor, 0)
     if poller.poll(0):
         sys.exit(1)

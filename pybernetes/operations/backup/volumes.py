@@ -78,7 +78,7 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
 
 def _for_this_user(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
     """Give files the nearest IDs that this process has, and mark the PVs accordingly."""
-    last_uid, last_gid = users.last_id("uid_map"), users.last_id("gid_map")
+    last_uid, last_gid = users.last_ids()
     may_chown = os.geteuid() == 0 and privileges.can_switch_users()
     for each in records:
         if isinstance(each, trees.Entry):

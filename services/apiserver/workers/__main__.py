@@ -3,7 +3,6 @@
 import asyncio
 import os
 import pickle
-import signal
 import socket
 import sys
 from contextlib import AsyncExitStack
@@ -12,7 +11,7 @@ from functools import partial
 from pybernetes.component import code_version, crashes
 from pybernetes.component.run import Service, run_with
 from pybernetes.linux import activation
-from pybernetes.linux.libc import libc
+from pybernetes.linux.prctl import die_with_parent
 
 from .. import app
 from ..config import Config
@@ -21,12 +20,10 @@ from ..storage.coordination import CoordinatedWorker
 from . import sockets
 from .pool import Setup
 
-PR_SET_PDEATHSIG = 1
-
 
 def main() -> int:
     """Run until SIGTERM, or until the first worker exits; return the exit code."""
-    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    die_with_parent()
     if any(version != code_version.installed() for version in sys.argv[2:]):  # after all imports
         sys.stderr.write("this worker has loaded another version of the package than the first\n")
         return 1

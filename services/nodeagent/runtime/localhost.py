@@ -9,10 +9,9 @@ import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pybernetes.linux.libc import checked, libc
+from pybernetes.linux import namespaces
 from pybernetes.uninterrupted import in_own_thread
 
-CLONE_NEWNET = 0x40000000
 FAMILIES = {"127.0.0.1": socket.AF_INET, "::1": socket.AF_INET6}
 CONNECT_TIMEOUT_S = 10.0
 
@@ -67,6 +66,5 @@ def socket_inside(namespace: Path, family: int) -> socket.socket:
 
 def _socket_inside(namespace: Path, family: int) -> socket.socket:
     """Run in a dedicated thread, which stays in the namespace."""
-    with namespace.open() as file:
-        checked(libc.setns(file.fileno(), CLONE_NEWNET), f"setns {namespace}")
+    namespaces.enter(namespace)
     return socket.socket(family, socket.SOCK_STREAM)

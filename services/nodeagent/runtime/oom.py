@@ -2,15 +2,11 @@
 
 from pathlib import Path
 
-CAP_SYS_RESOURCE = 1 << 24
-"""Without this capability, a process can only raise its inherited oom_score_adj."""
+from pybernetes.linux import capabilities
 
 
 def attainable(score: int) -> int:
     """Clamp a score to the lowest value that the agent may set, as in a container."""
-    status = dict(
-        line.split(":\t", 1) for line in Path("/proc/self/status").read_text().splitlines()
-    )
-    if int(status["CapEff"], 16) & CAP_SYS_RESOURCE:
+    if capabilities.has(capabilities.SYS_RESOURCE):  # otherwise it can only raise its own
         return score
     return max(score, int(Path("/proc/self/oom_score_adj").read_text()))

@@ -291,12 +291,12 @@ def _propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], N
         if not only_receives and user_namespace.is_inside():
             raise ConfigError(format_needs_root("mountPropagation: Bidirectional"))
         text = f"path {source} is mounted on {holder.path} but it is not a shared mount"
-        fix = shlex.join(["mount", "--make-rshared", str(holder.path)])
+        fix = shlex.join(["mount", "--make-rshared", holder.path])
         if not only_receives:
             raise ConfigError(f"{text}; on the host, run `{fix}`")
         warn(f"{text}, so later mounts will not appear in {mount.target}; on the host, run `{fix}`")
         return ""
-    if holder.path != Path(os.path.realpath(source)):
+    if holder.path != os.path.realpath(source):
         mounting.mount(str(source), source, flags=mounting.MS_BIND | mounting.MS_REC)
-    mounting.mount("none", source, flags=mounting.MS_SHARED)
+    mounting.change(source, mounting.MS_SHARED)
     return mount.propagation

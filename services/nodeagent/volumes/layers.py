@@ -7,7 +7,6 @@ from pathlib import Path
 from pybernetes.engine.host import user_namespace
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH
-from pybernetes.uninterrupted import in_own_thread
 
 from . import sub_paths
 
@@ -18,7 +17,8 @@ def mount(layers: Sequence[Path], target: Path) -> Path:
     if not layers or mounting.below(target):
         return target
     if len(layers) > 1:
-        _overlay(layers, target)
+        options = ["userxattr"] if user_namespace.is_inside() else []
+        mounting.mount_overlay(layers, target, mounting.MS_RDONLY, *options)
         return target
     descriptor = os.open(layers[0], O_PATH | os.O_CLOEXEC)
     try:
@@ -27,24 +27,3 @@ def mount(layers: Sequence[Path], target: Path) -> Path:
     finally:
         os.close(descriptor)
     return target
-
-
-def _overlay(layers: Sequence[Path], target: Path) -> None:
-    """Mount several layers by relative names, since the options must fit into one page.
-
-    A dedicated thread changes into their common directory.
-    """
-    common_dir = os.path.commonpath([each.parent for each in layers])
-    names = [_escaped(os.path.relpath(each, common_dir)) for each in layers]
-
-    def work() -> None:
-        mounting.unshare_cwd()
-        os.chdir(common_dir)
-        options = f"lowerdir={':'.join(names)}{',userxattr' * user_namespace.is_inside()}"
-        mounting.mount("overlay", target, "overlay", mounting.MS_RDONLY, options)
-
-    in_own_thread(work)
-
-
-def _escaped(path: str) -> str:
-    return "".join(f"\\{char}" if char in "\\:," else char for char in path)

@@ -22,7 +22,7 @@ import ctypes, os, subprocess, sys, threading, time
 from pybernetes.engine.shim.traced import tracer
 
 os.chdir(top := sys.argv[1])
-ctypes.CDLL(None).prctl(tracer.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # as a container's PID 1 is
+tracer.prctl.adopt_orphans()  # as a container's PID 1 is
 if sys.argv[2] == "traced":
     os.mkdir("scratch")
     unset = ("etc", "shm", "working_dir", "read_only_root", "pod_ip", "high_ports")

@@ -9,15 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.linux.libc import checked, libc
 from pybernetes.linux.mounting import mount
+from pybernetes.linux.namespaces import MOUNT, NET, unshare
 from pybernetes.linux.netlink import Netlink
 from tests.support import requirements
-from tests.support.own_network import CLONE_NEWNET
 
 from .groups import needs_host
 
-CLONE_NEWNS = 0x20000
 MS_REC, MS_SLAVE = 0x4000, 0x80000
 LOOPBACK_INDEX = 1
 
@@ -35,7 +33,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> None:
 
 def leave_host() -> None:
     """Move this thread to a network without a route out, and to mounts with an empty /run."""
-    checked(libc.unshare(CLONE_NEWNET | CLONE_NEWNS), "unshare")
+    unshare(NET | MOUNT)
     mount("none", Path("/"), flags=MS_REC | MS_SLAVE)
     # The host's container engines would not see this worker's mounts.
     mount("tmpfs", Path("/run"), "tmpfs", options="mode=755")

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from functools import partial
 from socket import SOL_SOCKET
 
+from pybernetes.linux import prctl
+
 from .paths import OWN_UID
 from .thread import Action, Ids, Rewrite, Thread, as_int
 
@@ -17,7 +19,6 @@ UNCHANGED = ID_MASK = 0xFFFFFFFF
 ID_BYTES, GROUPS_MAX = 4, 65536
 NAME_BYTES = 65
 """The size of each field of struct utsname; the second is the hostname."""
-PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_CAPBSET_DROP, PR_SET_SECUREBITS = 4, 8, 24, 28
 CREDENTIALS = struct.Struct("iII")
 
 
@@ -65,9 +66,9 @@ def _setgroups(thread: Thread) -> Action:
 
 def _prctl(thread: Thread) -> Action:
     """Keep the process readable for the tracer, and let its root drop what it never had."""
-    if (option := as_int(thread.arguments[0])) == PR_SET_KEEPCAPS and thread.uids[1] == 0:
+    if (option := as_int(thread.arguments[0])) == prctl.SET_KEEPCAPS and thread.uids[1] == 0:
         thread.keeps_capabilities = bool(thread.arguments[1])
-    return 0 if option in (PR_SET_DUMPABLE, PR_CAPBSET_DROP, PR_SET_SECUREBITS) else None
+    return 0 if option in (prctl.SET_DUMPABLE, prctl.CAPBSET_DROP, prctl.SET_SECUREBITS) else None
 
 
 def _peer_credentials(thread: Thread) -> Action:

@@ -12,7 +12,8 @@ import shutil
 import stat
 from array import array
 from collections.abc import Sequence
-from functools import cached_property
+
+from pybernetes.primitives.cached import cached_property
 
 WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"
 CANNOT_LINK = (errno.EXDEV, errno.EMLINK, errno.EPERM)

@@ -7,7 +7,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from ..system import AT_FDCWD
+from pybernetes.linux.mounting import (
+    AT_FDCWD,
+)
+
 from .kernel import CPU
 from .root import Root
 from .thread import Action, Rewrite, Thread, Value, as_int, failure

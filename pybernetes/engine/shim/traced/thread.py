@@ -7,7 +7,8 @@ import struct
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from ..system import libc
+from pybernetes.linux.libc import libc
+
 from .kernel import CPU, MACHINE
 
 POKEDATA, GETREGSET, SETREGSET = 5, 0x4204, 0x4205

@@ -21,9 +21,10 @@ from contextlib import suppress
 from functools import partial
 from typing import NoReturn
 
-from .. import confine
-from ..system import StartError, call, exit_descriptor, libc
-from ..types import Spec
+from pybernetes.linux import capabilities, namespaces, prctl
+from pybernetes.linux.pids import exit_descriptor
+
+from ..types import Spec, StartError
 from . import ids, kernel, paths, programs
 from .kernel import CPU
 from .root import Root
@@ -36,7 +37,7 @@ OPTIONS = 0x10009F
 """PTRACE_O_TRACESYSGOOD, TRACEFORK, TRACEVFORK, TRACECLONE, TRACEEXEC, TRACESECCOMP, EXITKILL."""
 FORK, VFORK, CLONE, EXEC, SECCOMP, STOP = 1, 2, 3, 4, 7, 128
 SYSCALL_STOP, ALL_THREADS = signal.SIGTRAP | 0x80, 0x40000000
-PR_SET_CHILD_SUBREAPER, CLONE_VM, CLONE_THREAD = 36, 0x100, 0x10000
+CLONE_VM, CLONE_THREAD = 0x100, 0x10000
 SCRATCH_BYTES = 1 << 14
 """Enough for two paths. The stack will not do: that of a goroutine has no room."""
 MMAP_ARGUMENTS = {0: 0, 2: 3, 3: 0x22, 4: -1, 5: 0}
@@ -46,15 +47,12 @@ NOT_PASSED_ON = {"CHLD", "KILL", "STOP", "SEGV", "BUS", "ILL", "FPE", "PIPE", "X
 
 def is_allowed() -> bool:
     """Return whether the host lets a process trace its child and filter its calls."""
-    if kernel.MACHINE not in kernel.PROCESSORS:
-        return False
-    if (child := os.fork()) == 0:
-        try:
-            _become_tracee({CPU.numbers["getuid"]: lambda _: 7})
-            os._exit(os.getuid() != 7)
-        finally:
-            os._exit(1)
-    return os.waitpid(child, 0)[1] == 0
+
+    def ask_tracer() -> None:
+        _become_tracee({CPU.numbers["getuid"]: lambda _: 7})
+        os._exit(os.getuid() != 7)
+
+    return kernel.MACHINE in kernel.PROCESSORS and namespaces.succeeds(ask_tracer)
 
 
 def enter(spec: Spec, container_pid: int) -> None:
@@ -79,7 +77,7 @@ def enter(spec: Spec, container_pid: int) -> None:
         handlers["recvfrom"] = partial(sockets.receive, False)
         handlers["recvmsg"] = partial(sockets.receive, True)
     # The tracer and its tracees may inspect each other only with the same capabilities.
-    confine.drop_now(spec.get("capabilities", ()))
+    capabilities.keep_now(spec.get("capabilities", ()))
     numbered = {CPU.numbers[x]: handlers[x] for x in handlers.keys() & CPU.numbers}
     _become_tracee(numbered, None if container_pid == os.getpid() else container_pid)
     sys.meta_path.clear()  # from here on an import would run the image's code
@@ -107,8 +105,8 @@ def _become_tracee(
     os.close(has_seized)
     os.read(is_traced, 1)  # returns when the tracer has closed its descriptors
     os.close(is_traced)
-    call("prctl", confine.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    confine.load_program(kernel.seccomp_filter(handlers))
+    prctl.prctl(prctl.SET_NO_NEW_PRIVS)
+    prctl.load_seccomp(kernel.seccomp_filter(handlers))
 
 
 def _trace(pid: int, tracer: "Tracer", container_pid: int | None) -> NoReturn:
@@ -118,7 +116,7 @@ def _trace(pid: int, tracer: "Tracer", container_pid: int | None) -> NoReturn:
 
     for number in signal.valid_signals() - {signal.Signals[f"SIG{x}"] for x in NOT_PASSED_ON}:
         signal.signal(number, pass_on)
-    libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # it reaps orphans, except in gVisor
+    prctl.adopt_orphans()
     for name in os.listdir("/proc/self/fd"):
         if int(name) > 2:
             with suppress(OSError):  # that of the listing

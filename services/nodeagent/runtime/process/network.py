@@ -5,18 +5,16 @@ so ARP caches stay valid when one is recreated. Everything here blocks for milli
 calls it in a thread.
 """
 
-import ctypes
 import errno
 import hashlib
 import shutil
 import subprocess
-import threading
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
-from pybernetes.linux.libc import checked, libc
+from pybernetes.linux import mounting, namespaces
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 from pybernetes.uninterrupted import in_own_thread
@@ -24,9 +22,6 @@ from pybernetes.uninterrupted import in_own_thread
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 
-CLONE_NEWNET = 0x40000000
-MS_BIND = 4096
-MNT_DETACH = 2
 BRIDGE_MAC, POD_MAC = b"\x02", b"\x0a\x58"
 """MAC address prefixes; both are locally administered."""
 LOOPBACK, NARROW_LOOPBACK = IPv4Interface("127.0.0.1/8"), IPv4Interface("127.0.0.1/16")
@@ -156,8 +151,9 @@ def remove_namespace(path: Path, interface: str) -> None:
     with ExitStack() as stack:
         with suppress(FileNotFoundError):
             stack.enter_context(path.open())  # or the kernel would remove the link at the same time
-        while libc.umount2(str(path).encode(), MNT_DETACH) == 0:
-            pass
+        with suppress(OSError):  # it is no longer mounted
+            while True:
+                mounting.unmount(path)
         if interface:
             leave_namespace(interface)
     path.unlink(missing_ok=True)
@@ -168,7 +164,7 @@ def _create(
 ) -> None:
     """Run in a dedicated thread, which stays in the new namespace."""
     with Netlink() as outside:
-        _unshare(path, CLONE_NEWNET, "net")
+        _unshare(path, namespaces.NET, "net")
         set_default_sysctls()
         _connect(outside, path, pod, gateway, bridge, interface, machine)
 
@@ -184,8 +180,7 @@ def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
 
     def enter() -> None:
         for path in paths:
-            with path.open() as namespace:
-                checked(libc.setns(namespace.fileno(), 0), f"setns {path}")
+            namespaces.enter(path)
         work()
 
     in_own_thread(enter)
@@ -193,12 +188,8 @@ def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
 
 def _unshare(path: Path, kind: int, name: str) -> None:
     """Run in a dedicated thread, which stays in the new namespace."""
-    checked(libc.unshare(kind), "unshare")
-    source = f"/proc/self/task/{threading.get_native_id()}/ns/{name}"
-    checked(
-        libc.mount(source.encode(), str(path).encode(), None, ctypes.c_ulong(MS_BIND), None),
-        f"mount {path}",
-    )
+    namespaces.unshare(kind)
+    mounting.mount(f"/proc/thread-self/ns/{name}", path, flags=mounting.MS_BIND)
 
 
 def _join(
@@ -206,8 +197,7 @@ def _join(
 ) -> None:
     """Run in a dedicated thread, which stays in the namespace."""
     with Netlink() as outside:
-        with path.open() as namespace:
-            checked(libc.setns(namespace.fileno(), CLONE_NEWNET), f"setns {path}")
+        namespaces.enter(path)
         _connect(outside, path, pod, gateway, bridge, name, machine)
 
 

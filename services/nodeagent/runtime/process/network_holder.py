@@ -19,9 +19,8 @@ from typing import Any, NoReturn
 import orjson
 
 from pybernetes.engine.host import restrictions
-from pybernetes.engine.shim import system
+from pybernetes.linux import namespaces, users
 from pybernetes.linux import rootless_network as protocol
-from pybernetes.linux import users
 from pybernetes.linux.netlink import Netlink
 
 from ..localhost import socket_inside
@@ -45,8 +44,8 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
     if restriction := restrictions.restriction(network=True):
         raise Forbidden(restriction)
     _step("cannot create a user namespace", users.enter_own)
-    kinds = system.CLONE_NEWNET | system.CLONE_NEWNS
-    _step("cannot create a network namespace", lambda: system.call("unshare", kinds))
+    kinds = namespaces.NET | namespaces.MOUNT
+    _step("cannot create a network namespace", lambda: namespaces.unshare(kinds))
     _step("cannot set up the pod network", lambda: _set_up(bridge, node, IPv4Network(services)))
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     (directory / protocol.SOCKET).unlink(missing_ok=True)
@@ -59,10 +58,8 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
 def _step(operation: str, work: Callable[[], object]) -> None:
     try:
         work()
-    except (OSError, system.StartError) as error:
-        cause = error.__cause__ or error
-        number = getattr(cause, "errno", None) or errno.EPERM
-        raise Forbidden(f"{operation}: {os.strerror(number)}") from error
+    except OSError as error:
+        raise Forbidden(f"{operation}: {os.strerror(error.errno or errno.EPERM)}") from error
 
 
 def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:

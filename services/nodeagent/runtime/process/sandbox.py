@@ -10,7 +10,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
-from pybernetes.linux import mounting
+from pybernetes.linux import mounting, namespaces
 from pybernetes.machinery.host_restrictions import format_needs_root
 
 from ...core.pods.sysctls import namespace_of, normalize
@@ -18,7 +18,6 @@ from ..protocol import SandboxConfig
 from .files import PodFiles
 from .network import in_namespaces, unshare_to
 
-CLONE_NEWIPC = 0x08000000
 USERS, PODS_MAX = 1 << 16, (1 << 16) - 2
 """UIDs per pod, and the maximum number of pods with a user namespace."""
 SHM_OPTIONS = "mode=1777,size=64m"
@@ -28,7 +27,7 @@ SHM_OPTIONS = "mode=1777,size=64m"
 def create_shared(files: PodFiles) -> None:
     """Create the IPC namespace if it is missing, and mount the tmpfs for /dev/shm."""
     if not files.ipcns.exists():
-        unshare_to(files.ipcns, CLONE_NEWIPC, "ipc")
+        unshare_to(files.ipcns, namespaces.IPC, "ipc")
     files.shm.mkdir()
     mounting.mount("shm", files.shm, "tmpfs", mounting.NOSUID_NODEV_NOEXEC, SHM_OPTIONS)
 

@@ -42,7 +42,7 @@ def test_the_fields_of_an_image_config_may_be_null_or_have_another_case():
 
 
 @pytest.mark.parametrize(
-    ("output", "logins"),
+    ("output", "expected"),
     [
         (b"{}", ()),
         (b"null", ()),
@@ -50,8 +50,8 @@ def test_the_fields_of_an_image_config_may_be_null_or_have_another_case():
         (b' {"username": null, "SECRET": "s", "x": 1}\ndone', (Login("", "s", is_of_node=True),)),
     ],
 )
-def test_a_credential_helper_may_omit_fields(output, logins):
-    assert logins.helper_logins(output) == logins
+def test_a_credential_helper_may_omit_fields(output, expected):
+    assert logins.helper_logins(output) == expected
 
 
 def test_docker_configs_may_have_null_members_and_another_case():

@@ -97,8 +97,8 @@ def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) ->
 COPY_AS_OWNER = """
 import os, pathlib
 from pybernetes.engine.host import trees
-from pybernetes.engine.shim import confine
-confine.drop_now(())
+from pybernetes.linux import capabilities
+capabilities.keep_now(())
 trees.write(pathlib.Path("b"), trees.read(pathlib.Path("a"), os.listdir("a")))
 """
 
@@ -134,7 +134,7 @@ def test_layers_survive(tmp_path: Path, seed: int) -> None:
         (tmp_path / name).mkdir()
     fill(bytes(tmp_path / "a"), random.Random(seed), [])
     tar = b"".join(images.as_tar(trees.read(tmp_path / "a", os.listdir(tmp_path / "a"))))
-    command = (sys.executable, UNPACK, tmp_path / "b", str(1 << 40))
+    command = (sys.executable, "-c", UNPACK, tmp_path / "b", str(1 << 40))
     subprocess.run(command, input=tar, check=True, capture_output=True)
     assert described(tmp_path / "b", holes=False) == described(tmp_path / "a", holes=False)
 

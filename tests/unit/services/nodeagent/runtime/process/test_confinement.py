@@ -100,11 +100,11 @@ def test_seccomp_default_applies_to_containers_that_name_no_profile(
 
 
 UNDER_PROFILE = """
-import ctypes, os, sys
-from pybernetes.engine.shim import confine
+import base64, ctypes, os, sys
+from pybernetes.linux import prctl
 libc = ctypes.CDLL(None, use_errno=True)
-libc.prctl(confine.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-confine.load(sys.argv[1])
+prctl.prctl(prctl.SET_NO_NEW_PRIVS)
+prctl.load_seccomp(base64.b64decode(sys.argv[1]))
 for call in sys.argv[2:]:
     result = libc.syscall(*map(int, call.split()))
     os.write(1, b"%d " % (ctypes.get_errno() if result < 0 else 0))
