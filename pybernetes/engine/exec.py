@@ -15,10 +15,10 @@ from contextlib import ExitStack, suppress
 from io import FileIO
 from pathlib import Path
 
-from .runs import KILLED
+from .client import Connection
+from .container import KILLED
 from .shim.descriptors import is_readable
 from .shim.terminal import open_peer
-from .shims import Connection
 
 CHUNK_BYTES = 1 << 16
 

@@ -13,7 +13,7 @@ from typing import BinaryIO
 
 from pybernetes.primitives.dataclass import dataclass
 
-from .runs import RunFiles
+from .container import Container
 
 POLL_S = 0.1
 """Poll interval when following a log; no file notification is used."""
@@ -32,7 +32,7 @@ class LogLine:
 
 
 async def read_log(
-    files: RunFiles, *, follow: bool, tail: int | None = None
+    files: Container, *, follow: bool, tail: int | None = None
 ) -> AsyncGenerator[LogLine, None]:
     """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
     with closing(LogReader(files.log, tail)) as reader:

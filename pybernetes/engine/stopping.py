@@ -6,7 +6,7 @@ import signal
 
 from pybernetes.linux.pids import gone, read_proc_file
 
-from .runs import RunFiles
+from .container import Container
 
 
 def number_of(name: str) -> int:
@@ -23,7 +23,7 @@ def number_of(name: str) -> int:
         raise ValueError(f'invalid signal: "{name}"') from error
 
 
-async def stop(run: RunFiles, grace_s: float) -> None:
+async def stop(run: Container, grace_s: float) -> None:
     """Stop a run if it is running, and wait until it has exited."""
     state = run.state()
     if state is None or not run.is_running():
@@ -45,7 +45,7 @@ async def stop(run: RunFiles, grace_s: float) -> None:
             continue
 
 
-def ignores_stop_signal(run: RunFiles) -> bool:
+def ignores_stop_signal(run: Container) -> bool:
     """Return whether the kernel would drop a run's stop signal, as it does for `sleep`.
 
     The first process of a PID namespace gets only the signals that it catches, blocks or waits for.

@@ -46,7 +46,7 @@ CATCH_ALL_ALLOWED = {
     "services/nodeagent/volumes/metrics.py": "counts the error, and raises it again",
     "services/nodeagent/boundaries.py": "one sync, probe, hook or session, or one of the loops",
     "services/nodeagent/simulated/workers.py": "one node's sync, or one pod's",
-    "pybernetes/engine/shim/container.py": "a forked process's outermost frame",
+    "pybernetes/engine/shim/init.py": "a forked process's outermost frame",
     "pybernetes/engine/shim/traced/tracer.py": "the tracer's outermost frame",
     "pybernetes/engine/shim/server.py": "a forked process's outermost frame",
     "pybernetes/engine/images/unpack.py": "a process: the error goes to its parent",

@@ -9,8 +9,8 @@ import os
 
 from pybernetes.linux import capabilities, prctl
 
+from ..spec import Spec
 from . import host
-from .types import Spec
 
 
 def confine(spec: Spec) -> None:

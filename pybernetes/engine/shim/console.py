@@ -12,10 +12,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
+from ..spec import Spec, Streams
 from .descriptors import is_readable
 from .log import Log
 from .terminal import resize
-from .types import Spec, Streams
 
 STDIN, STDOUT, STDERR, RESIZE, HELLO, CLOSE = 0, 1, 2, 4, 5, 255
 """HELLO: b"1" if the client will send stdin, b"0" otherwise.

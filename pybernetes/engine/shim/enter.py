@@ -13,10 +13,10 @@ from contextlib import suppress
 from pybernetes.linux import namespaces, prctl
 from pybernetes.linux.pids import exit_descriptor
 
+from ..spec import Spec, StartError, describe
 from . import host
-from .container import apply_identity, execute, join, trace
+from .init import apply_identity, execute, join, trace
 from .terminal import set_controlling_terminal
-from .types import Spec, StartError, describe
 
 NAMESPACES = ("cgroup", "ipc", "uts", "net", "mnt")
 NS_GET_USERNS = 0xB701

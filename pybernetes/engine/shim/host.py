@@ -22,7 +22,7 @@ from pybernetes.linux.mounting import (
     opened,
 )
 
-from .types import Spec
+from ..spec import Spec
 
 NOBODY = 65535
 """A UID that belongs to no user."""

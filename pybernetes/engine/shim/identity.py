@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from pybernetes.linux import namespaces, prctl, users
 
-from .types import Spec, StartError
+from ..spec import Spec, StartError
 
 
 def complete(spec: Spec, locate: Callable[[str], str] = str) -> None:

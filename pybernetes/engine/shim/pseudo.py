@@ -23,7 +23,7 @@ from pybernetes.linux.mounting import (
     unmount,
 )
 
-from .types import Device, Spec, StartError
+from ..spec import Device, Spec, StartError
 
 MASKED = (
     *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),

@@ -34,6 +34,7 @@ from pybernetes.linux.mounting import (
     put_mount,
 )
 
+from ..spec import Spec, StartError
 from . import host
 from .pseudo import (
     cgroup_mounts,
@@ -44,7 +45,6 @@ from .pseudo import (
     make_sys,
     mask,
 )
-from .types import Spec, StartError
 
 PSEUDO_NAMES = """
 autofs binfmt_misc bpf cgroup cgroup2 configfs debugfs devpts devtmpfs efivarfs fusectl hugetlbfs

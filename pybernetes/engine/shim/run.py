@@ -15,11 +15,11 @@ from contextlib import suppress
 from pybernetes.linux import namespaces, users
 from pybernetes.linux.pids import exit_descriptor
 
+from ..spec import Spec, StartError
 from .console import READ_BYTES, Console, listen, streams
-from .container import TERMINAL, container
 from .descriptors import receive
+from .init import TERMINAL, container
 from .log import Log, now
-from .types import Spec, StartError
 
 LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
 SHIM_OOM_SCORE_ADJ = "-999"

@@ -17,13 +17,13 @@ from contextlib import suppress
 
 from pybernetes.linux.libc import libc
 
+from ..spec import Spec, describe
 from . import host
 from .descriptors import receive
 from .enter import enter
-from .pause import create_users, pause
 from .probe import probe
 from .run import run
-from .types import Spec, describe
+from .shared import create_users, pause
 
 LENGTH = struct.Struct(">I")
 DESCRIPTORS_MAX = 3

@@ -47,7 +47,7 @@ with tempfile.TemporaryDirectory() as name:
 SWITCH_USER_SCRIPT = """
 import asyncio, json, pathlib, shutil, sys, tempfile
 from pybernetes.linux.pids import gone
-from pybernetes.engine.shims import ShimServer
+from pybernetes.engine.client import Engine
 
 async def main(directory):
     layer, run = directory / "layers" / "only", directory / "run"
@@ -65,7 +65,7 @@ async def main(directory):
         "uid": None, "gid": None, "groups": None,
     }
     (run / "spec.json").write_text(json.dumps(spec))
-    server = ShimServer(directory)
+    server = Engine(directory)
     assert await server.run(run) == "ok"
     await gone(json.loads((run / "state.json").read_text())["shim"])
     await server.close()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.shims import RUN, SERVE, ShimServer, kill_run, shims
+from pybernetes.engine.client import RUN, SERVE, Engine, kill_run, shims
 from pybernetes.linux.pids import gone
 
 BUSYBOX = shutil.which("busybox")
@@ -44,9 +44,9 @@ def layers(tmp_path: Path) -> list[str]:
 
 
 @pytest.fixture
-async def server(tmp_path: Path) -> AsyncIterator[ShimServer]:
+async def server(tmp_path: Path) -> AsyncIterator[Engine]:
     """A shim server without a node agent."""
-    shim_server = ShimServer(tmp_path)
+    shim_server = Engine(tmp_path)
     yield shim_server
     await shim_server.close()
 
@@ -71,7 +71,7 @@ def write_spec(directory: Path, layers: list[str], **more: object) -> None:
 
 
 async def run(
-    server: ShimServer, directory: Path, layers: list[str], **more: object
+    server: Engine, directory: Path, layers: list[str], **more: object
 ) -> tuple[list[str], dict[str, object]]:
     """Run a container to completion and return its log lines and exit status."""
     write_spec(directory, layers, **more)
@@ -82,7 +82,7 @@ async def run(
 
 
 async def test_layers_form_one_root_and_users_are_resolved_in_the_image(
-    tmp_path: Path, server: ShimServer, layers: list[str]
+    tmp_path: Path, server: Engine, layers: list[str]
 ) -> None:
     rest = ["welcome", "127.0.0.1 localhost", "/srv/www"]
     cases: list[tuple[dict[str, object], list[str]]] = [
@@ -99,7 +99,7 @@ async def test_layers_form_one_root_and_users_are_resolved_in_the_image(
 
 
 async def test_container_stuck_in_startup_is_killed_with_its_shim(
-    tmp_path: Path, server: ShimServer, layers: list[str]
+    tmp_path: Path, server: Engine, layers: list[str]
 ) -> None:
     os.mkfifo(tmp_path / "blocks")
     write_spec(tmp_path / "0", layers, netns=str(tmp_path / "blocks"))
@@ -112,7 +112,7 @@ async def test_container_stuck_in_startup_is_killed_with_its_shim(
 
 
 async def test_shim_server_executable_is_on_a_read_only_mount(
-    tmp_path: Path, server: ShimServer, layers: list[str]
+    tmp_path: Path, server: Engine, layers: list[str]
 ) -> None:
     await run(server, tmp_path / "0", layers)  # starts the shim server
     (server_pid,) = [pid for pid, _ in shims(tmp_path, SERVE)]
@@ -120,7 +120,7 @@ async def test_shim_server_executable_is_on_a_read_only_mount(
 
 
 async def test_container_joins_its_cgroups_and_oom_kills_are_reported(
-    tmp_path: Path, server: ShimServer, layers: list[str]
+    tmp_path: Path, server: Engine, layers: list[str]
 ) -> None:
     procs, events = tmp_path / "cgroup.procs", tmp_path / "memory.events"
     procs.touch()

@@ -8,8 +8,8 @@ import os
 import re
 from collections.abc import Mapping
 
+from ...spec import Spec
 from ..root import in_order
-from ..types import Spec
 from .layers import SharedFiles, link
 from .thread import failure
 

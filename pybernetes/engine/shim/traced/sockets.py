@@ -11,7 +11,7 @@ import sys
 from contextlib import suppress
 from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa
 
-from ..types import Spec
+from ...spec import Spec
 from .paths import absolute
 from .root import Root
 from .thread import WORD_BYTES, Action, Rewrite, Thread, as_int, failure

@@ -24,7 +24,7 @@ from typing import NoReturn
 from pybernetes.linux import capabilities, namespaces, prctl
 from pybernetes.linux.pids import exit_descriptor
 
-from ..types import Spec, StartError
+from ...spec import Spec, StartError
 from . import ids, kernel, paths, programs
 from .kernel import CPU
 from .root import Root

@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from pybernetes.engine.runs import RunFiles, is_of_this_boot, read_record, write_record
+from pybernetes.engine.container import Container, is_of_this_boot, read_record, write_record
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
@@ -121,26 +121,26 @@ class PodFiles:
         """Remove sandbox.json."""
         (self.path / "sandbox.json").unlink(missing_ok=True)
 
-    def runs(self, name: str) -> list[RunFiles]:
+    def runs(self, name: str) -> list[Container]:
         """Return the runs of a container, oldest first."""
         directory = self.path / "containers" / name
         attempts = sorted(int(each) for each in _names(directory) if each.isdigit())
-        return [RunFiles(directory / str(attempt)) for attempt in attempts]
+        return [Container(directory / str(attempt)) for attempt in attempts]
 
-    def outdated_runs(self, name: str, attempt: int) -> list[RunFiles]:
+    def outdated_runs(self, name: str, attempt: int) -> list[Container]:
         """Return all runs but the one before `attempt`; its own is left if it never started."""
         runs = self.runs(name)
         kept = [each for each in runs[-KEPT_RUNS + 1 :] if each.path.name != str(attempt)]
         return [each for each in runs if each not in kept]
 
-    def new_run(self, name: str, attempt: int, spec: dict[str, Any]) -> RunFiles:
+    def new_run(self, name: str, attempt: int, spec: dict[str, Any]) -> Container:
         """Create the directory of a run."""
         path = self.path / "containers" / name / str(attempt)
         (path / "scratch").mkdir(parents=True)
         write_record(path / "spec.json", {**spec, "scratch": str(path / "scratch")})
-        return RunFiles(path)
+        return Container(path)
 
-    def all_runs(self) -> Iterator[RunFiles]:
+    def all_runs(self) -> Iterator[Container]:
         """Yield every run of every container."""
         for container in sorted(_names(self.path / "containers")):
             yield from self.runs(container)
@@ -182,7 +182,7 @@ def _microseconds(stamp: str) -> str:
     return stamp[:26] + "+00:00"
 
 
-def _observed(run: RunFiles) -> ContainerRun | None:
+def _observed(run: Container) -> ContainerRun | None:
     """Return the observed run; None if it never started or is being removed."""
     state, spec = run.state(), read_record(run.path / "spec.json")
     if state is None or spec is None:
@@ -219,6 +219,6 @@ def _observed(run: RunFiles) -> ContainerRun | None:
     )
 
 
-def record_limits(run: RunFiles, limits: Limits) -> None:
+def record_limits(run: Container, limits: Limits) -> None:
     """Record the limits after a resize."""
     write_record(run.path / "spec.json", {**run.spec(), "limits": asdict(limits)})

@@ -17,7 +17,7 @@ from typing import Any
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.host import folders, user_namespace, volume_owners
 from pybernetes.engine.images.store import Store, has_owners
-from pybernetes.engine.shim import identity, types
+from pybernetes.engine.shim import identity
 from pybernetes.linux.users import Ids
 from pybernetes.uninterrupted import in_thread
 
@@ -76,7 +76,7 @@ def _user(spec: dict[str, Any], layers: Sequence[Path]) -> Ids:
     resolved = {**spec, "env": {}}
     try:
         identity.complete(resolved, partial(_in_layers, layers))
-    except types.StartError:  # the shim reports it
+    except engine.StartError:  # the shim reports it
         return ROOT
     uid, gid = resolved["uid"] or 0, resolved["gid"] or 0
     return Ids(user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))

@@ -19,13 +19,13 @@ from pathlib import Path
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.timers import MovableClock
 from pybernetes.engine.attach import ProcessAttach, attach
+from pybernetes.engine.client import ENTER, Engine, kill_run, kill_unfinished, shims
+from pybernetes.engine.container import Container
 from pybernetes.engine.exec import ProcessExec, start_exec
 from pybernetes.engine.host import user_namespace
 from pybernetes.engine.host.folders import remove
 from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.engine.logs import read_log
-from pybernetes.engine.runs import RunFiles
-from pybernetes.engine.shims import ENTER, ShimServer, kill_run, kill_unfinished, shims
 from pybernetes.engine.stopping import ignores_stop_signal, number_of, stop
 from pybernetes.linux import high_ports
 from pybernetes.linux.pids import exit_descriptor, terminate
@@ -98,10 +98,10 @@ class ProcessRuntime(ContainerRuntime):
         self._mounted: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
         self._network = asyncio.Lock()
-        self._shims = ShimServer(self._root)
+        self._shims = Engine(self._root)
         self._on_change: OnChange = lambda _uid: None
         self._watched: dict[Path, int] = {}
-        self._to_watch: dict[RunFiles, str] = {}
+        self._to_watch: dict[Container, str] = {}
         """The pod UID of each started run that is not watched yet, for lack of descriptors."""
 
     async def start(self, on_change: OnChange) -> None:
@@ -295,12 +295,12 @@ class ProcessRuntime(ContainerRuntime):
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
 
-    async def _assemble(self, run: RunFiles, layers: Sequence[str]) -> None:
+    async def _assemble(self, run: Container, layers: Sequence[str]) -> None:
         if (response := await self._shims.assemble(run.path, layers)) != "ok":
             await in_thread(remove, run.path)
             raise StartError("CreateContainerError", f"cannot create its root: {response}")
 
-    async def _start(self, uid: str, run: RunFiles) -> None:
+    async def _start(self, uid: str, run: Container) -> None:
         """Start a shim, wait until its process runs, and watch for its exit."""
         try:
             async with asyncio.timeout(SHIM_START_TIMEOUT_S):
@@ -406,7 +406,7 @@ class ProcessRuntime(ContainerRuntime):
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
         path = self._root / uid / "containers" / name / str(attempt)
-        return read_log(RunFiles(path), follow=follow, tail=tail)
+        return read_log(Container(path), follow=follow, tail=tail)
 
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
@@ -457,14 +457,14 @@ class ProcessRuntime(ContainerRuntime):
         hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")
         return await localhost.dial_first(hosts, port)
 
-    def _running(self, uid: str, name: str) -> RunFiles:
+    def _running(self, uid: str, name: str) -> Container:
         """Return the running run of a container. Raises StartError."""
         running = [each for each in PodFiles(self._root / uid).runs(name) if each.is_running()]
         if not running:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return running[-1]
 
-    def _watch(self, uid: str, files: RunFiles) -> bool:
+    def _watch(self, uid: str, files: Container) -> bool:
         """Call `on_change` when the run exits; return False if it has already exited."""
         state = files.state()
         if state is None or not files.is_running():

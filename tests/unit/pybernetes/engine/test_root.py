@@ -5,7 +5,7 @@ import os
 import pytest
 
 from pybernetes.engine.shim.root import volume
-from pybernetes.engine.shim.types import StartError
+from pybernetes.engine.spec import StartError
 
 
 @pytest.mark.needs("root")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.runs import RunFiles
+from pybernetes.engine.container import Container
 from pybernetes.engine.stopping import ignores_stop_signal
 from tests.support.waiting import until
 
@@ -37,6 +37,6 @@ def test_the_first_process_gets_only_signals_that_it_expects(
             until(lambda: Path(f"/proc/{pid}/wchan").read_text() != "0")
             (tmp_path / "state.json").write_text(json.dumps({"pid": pid}))
             (tmp_path / "spec.json").write_text(json.dumps({"stop_signal": stop_signal}))
-            assert ignores_stop_signal(RunFiles(tmp_path)) == is_ignored
+            assert ignores_stop_signal(Container(tmp_path)) == is_ignored
         finally:
             process.kill()

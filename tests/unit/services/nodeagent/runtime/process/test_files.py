@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.runs import RunFiles
+from pybernetes.engine.container import Container
 from pybernetes.linux.pids import start_time
 from pybernetes.services.nodeagent.core.resources.storage import SHARED
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
@@ -24,7 +24,7 @@ def test_run_is_running_only_within_the_same_boot(
     pid = os.getpid()
     state = {"pid": pid, "shim": pid, "shim_started": start_time(pid), **boot_fields}
     (tmp_path / "state.json").write_text(json.dumps(state))
-    assert RunFiles(tmp_path).is_running() == is_running
+    assert Container(tmp_path).is_running() == is_running
 
 
 def test_a_run_whose_files_a_power_failure_has_emptied_has_still_run(tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from pybernetes.engine.shims import RUN, SHIM, kill_unfinished, shims
+from pybernetes.engine.client import RUN, SHIM, kill_unfinished, shims
 
 
 def start(run: Path) -> "subprocess.Popen[bytes]":

@@ -9,10 +9,10 @@ from typing import NoReturn
 from pybernetes.linux import namespaces, prctl
 from pybernetes.linux.libc import call
 
+from ..spec import Spec, StartError, Streams, describe
 from . import confine, host, identity
 from .root import make_root
 from .terminal import make_terminal, set_controlling_terminal
-from .types import Spec, StartError, Streams, describe
 
 FILE_MODE_MASK = 0o022
 STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

@@ -15,7 +15,7 @@ KILLED, START_ERROR_CODE = 137, 128
 
 
 @dataclass(frozen=True, slots=True)
-class RunFiles:
+class Container:
     """The directory of one run of a container."""
 
     path: Path

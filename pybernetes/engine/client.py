@@ -17,9 +17,9 @@ from pybernetes.linux.pids import gone, start_time
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.uninterrupted import in_thread
 
+from .container import Container
 from .host import restrictions
 from .host.privileges import is_root
-from .runs import RunFiles
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
 SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
@@ -32,7 +32,7 @@ LENGTH = struct.Struct(">I")
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class ShimServer:
+class Engine:
     """Forks shims for the pods below `root`. It exits with its agent; the shims do not."""
 
     def __init__(self, root: Path) -> None:
@@ -156,7 +156,7 @@ async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]
     while servers := [pid for pid, _ in await in_thread(lambda: list(shims(root, SERVE)))]:
         await _kill(servers)  # repeat until no server can fork another shim
     started = await in_thread(lambda: list(shims(root, RUN)))
-    await _kill([pid for pid, run in started if RunFiles(run).state() is None])
+    await _kill([pid for pid, run in started if Container(run).state() is None])
     for verb in (USERS, ASSEMBLE):
         await _kill([pid for pid, _ in await in_thread(list, shims(root, verb))])
     pauses = await in_thread(lambda: list(shims(root, PAUSE)))

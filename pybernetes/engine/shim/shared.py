@@ -6,17 +6,9 @@ import socket
 from contextlib import suppress
 
 from pybernetes.linux import capabilities, namespaces, prctl, users
-from pybernetes.linux.mounting import (
-    MS_BIND,
-    MS_PRIVATE,
-    MS_RDONLY,
-    MS_REC,
-    change,
-    mount,
-    pivoted,
-)
+from pybernetes.linux.mounting import MS_BIND, MS_PRIVATE, MS_RDONLY, MS_REC, change, mount, pivoted
 
-from .types import StartError
+from ..spec import StartError
 
 NOBODY = 65535
 USERS = 1 << 16
