@@ -254,6 +254,7 @@ def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
         f"--node-ip={spec.node_ip(number)}",
         f"--pod-cidr={spec.node_cidr(number)}",
         f"--cluster-cidr={spec.pod_cidr}",
+        *(() if spec.privileged else ("--rootless=always",)),
     )
 
 

@@ -1,1 +1,30 @@
-"""The container engine: stores images and runs containers."""
+"""The container engine: it stores images and runs containers, and knows nothing about pods.
+
+How a container starts:
+
+1. `images` pulls or loads an image, and unpacks each layer once into a store that clusters share.
+2. The caller describes the container in a `spec.Spec`, and `client.Engine.create` writes that into
+   the container's directory. All of a container's state is there (`container.Container`).
+3. `Engine.start` asks the fork server (`shim/server.py`) for a shim (`shim/run.py`).
+4. The shim forks the container's first process (`shim/init.py`). That joins its cgroups and
+   namespaces, builds its root, takes its user and restrictions, and waits.
+5. The shim records the start and lets it exec. From then on it only copies the output to the log
+   and to attached clients. At the exit it kills what is left, and records the exit code.
+
+The shim outlives its caller, whose successor finds the container by its directory. `Engine.exec`
+forks a process that takes the same steps into a running container (`shim/enter.py`).
+
+A spec has one of four modes (`spec.Mode`):
+
+    mode    needs            namespaces  image and volumes         its user is
+    root    root             yes         overlay, bind mounts      a user of the host
+    user    user namespaces  yes         overlay, bind mounts      a subordinate ID, or the caller
+    traced  ptrace           no          imitated (`shim/traced`)  the caller, shown as another
+    plain   nothing          no          none                      the caller; for root, any user
+
+Without an image, a container runs on the host's files, less those that its spec hides.
+
+`shim`, `spec` and `images/unpack.py` run on a bare interpreter. They import only a little of the
+standard library, and such modules of `pybernetes.linux`. `core` is pure, and `host` has the
+directories, users and restrictions of the machine.
+"""

@@ -1,4 +1,4 @@
-"""Attach for the process runtime: frames on the socket of a container's shim."""
+"""Attaches to a container: frames on the socket of its shim."""
 
 import asyncio
 import struct
@@ -41,7 +41,7 @@ class ProcessAttach:
                 yield ("stderr" if kind == STDERR else "stdout"), data
 
     async def wait(self) -> int:
-        """Return 0: the container's exit code is reported in the pod's status."""
+        """Return 0: the container's exit code is in its own record."""
         return 0
 
     async def close(self) -> None:
@@ -59,7 +59,7 @@ class ProcessAttach:
 
 
 async def attach(directory: Path, *, stdin: bool) -> ProcessAttach:
-    """Connect to the shim of the run in `directory`. Raises OSError if it has exited."""
+    """Connect to the shim of a container. Raises OSError if it has exited."""
     with socket_address(directory / "attach") as address:
         reader, writer = await asyncio.open_unix_connection(address)
     writer.write(HEAD.pack(HELLO, 1) + (b"1" if stdin else b"0"))

@@ -1,4 +1,4 @@
-"""The agent's side of shims: the fork server that starts them, and the running shims."""
+"""The caller's side of shims: the fork server that starts them, and the running shims."""
 
 import asyncio
 import json
@@ -8,8 +8,9 @@ import socket
 import struct
 import subprocess
 import sys
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 from pybernetes.linux.machine import boot_id
@@ -18,22 +19,25 @@ from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.uninterrupted import in_thread
 
 from .container import Container
+from .exec import Connection, ProcessExec, start_exec
 from .host import restrictions
+from .host.folders import remove
 from .host.privileges import is_root
+from .spec import Spec, StartError
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
 SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
 TRACE, ASSEMBLE = "trace", "assemble"
 """The verbs of shim processes, which precede the directory in their command lines."""
+OK = "ok"
 ARGV_PADDING = " " * 512
 """Padding in the command line, which each process overwrites with its directory."""
 LENGTH = struct.Struct(">I")
-
-Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+START_TIMEOUT_S = 20
 
 
 class Engine:
-    """Forks shims for the pods below `root`. It exits with its agent; the shims do not."""
+    """Runs containers below `root`. The fork server exits with this process; the shims do not."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -41,13 +45,13 @@ class Engine:
         self._control: socket.socket | None = None
         self._has_namespaces = self._can_trace = False
 
-    def start(self) -> socket.socket:
-        """Start the server if it is not running; return its control socket."""
+    def prepare(self) -> socket.socket:
+        """Start the fork server if it is not running; return its control socket."""
         if self._control is not None and self._process is not None:
             if self._process.poll() is None:
                 return self._control
             self._control.close()
-        agent_socket, shim_socket = socket.socketpair()
+        own_socket, shim_socket = socket.socketpair()
         with shim_socket:
             self._process = subprocess.Popen(
                 [sys.executable, "-I", "-S", str(SHIM), SERVE, str(self._root), ARGV_PADDING],
@@ -55,35 +59,78 @@ class Engine:
                 stdout=subprocess.DEVNULL,
                 start_new_session=True,
             )
-        self._control = agent_socket
-        return agent_socket
+        self._control = own_socket
+        return own_socket
 
-    async def request(
+    async def _request(
         self, verb: str, directory: Path, descriptors: Sequence[int] = (), **fields: object
     ) -> Connection:
         """Request a forked process; return the streams of its connection."""
         text = json.dumps({"verb": verb, "directory": str(directory), **fields}).encode()
-        agent_socket, shim_socket = socket.socketpair()
+        own_socket, shim_socket = socket.socketpair()
         with shim_socket, ExitStack() as on_failure:
-            on_failure.enter_context(agent_socket)
+            on_failure.enter_context(own_socket)
             if descriptors:
-                socket.send_fds(agent_socket, [LENGTH.pack(len(text))], descriptors)
+                socket.send_fds(own_socket, [LENGTH.pack(len(text))], descriptors)
             else:
-                agent_socket.sendall(LENGTH.pack(len(text)))
+                own_socket.sendall(LENGTH.pack(len(text)))
             # This does not block: hundreds fit into the buffer, and each takes a millisecond.
-            socket.send_fds(self.start(), [b"."], [shim_socket.fileno()])
+            socket.send_fds(self.prepare(), [b"."], [shim_socket.fileno()])
             on_failure.pop_all()
-        reader, writer = await asyncio.open_unix_connection(sock=agent_socket)
+        reader, writer = await asyncio.open_unix_connection(sock=own_socket)
         writer.write(text)
         return reader, writer
 
-    async def run(self, run: Path) -> str:
-        """Start the container of a run; return `ok` or the error message."""
-        return await self._call(RUN, run, boot=boot_id())
+    async def create(self, path: Path, spec: Spec) -> Container:
+        """Create a container in a new directory. Raises StartError."""
+        (path / "scratch").mkdir(parents=True)
+        (container := Container(path)).write_spec(spec._replace(scratch=f"{path}/scratch"))
+        needs_root = spec.mode.is_traced and spec.layers
+        if needs_root and (response := await self._call(ASSEMBLE, path, layers=spec.layers)) != OK:
+            await in_thread(remove, path)
+            raise StartError(f"cannot create its root: {response}")
+        return container
 
-    async def make_users(self, pod: Path, first: int) -> str:
-        """Create a pod's user, network and IPC namespaces; return `ok` or the error message."""
-        return await self._call(USERS, pod, first=first)
+    async def start(self, container: Container) -> None:
+        """Return once a container's program runs. Raises StartError.
+
+        It then has exited with that error, or was removed if its shim has not responded.
+        """
+        response = ""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(START_TIMEOUT_S):
+                response = await self._call(RUN, container.path, boot=boot_id())
+        # The shim opens the log once the process runs. The container must then not be started
+        # again, even if the response was lost because the caller was paused or the shim was killed.
+        if not response and not container.log.exists():
+            await _kill(await _find(container.path, RUN))
+            await in_thread(remove, container.path)
+            raise StartError("the container did not start in time")
+        if response not in (OK, ""):
+            container.record_start_error(message := f"failed to start container: {response}")
+            raise StartError(message)
+
+    async def exec(
+        self, container: Container, argv: Sequence[str], *, tty: bool, stdin: bool
+    ) -> ProcessExec:
+        """Start a command in a running container. Raises OSError."""
+        terminals = None
+        if tty and container.spec().mode.has_namespaces and (state := container.started()):
+            terminals = Path(f"/proc/{state.pid}/root/dev/ptmx")
+        elif tty:
+            terminals = Path("/dev/ptmx")
+        start = partial(self._request, ENTER, container.path, argv=[*argv], tty=tty)
+        return await start_exec(start, terminals=terminals, stdin=stdin)
+
+    async def make_users(self, directory: Path, first: int) -> None:
+        """Create user, network and IPC namespaces for containers to share. Raises StartError."""
+        if (response := await self._call(USERS, directory, first=first)) != OK:
+            raise StartError(response)
+
+    async def pause(self, directory: Path) -> dict[str, object]:
+        """Create a PID namespace to share; return the PIDs of its first process and its shim."""
+        response = json.loads(await self._call(PAUSE, directory))
+        return {**response, "shim_started": start_time(response["shim"])}
 
     async def restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces, if any; only success is cached."""
@@ -99,28 +146,15 @@ class Engine:
 
     async def can_trace(self) -> bool:
         """Return whether containers can run under a tracer; only success is cached."""
-        self._can_trace = self._can_trace or await self._call(TRACE, self._root) == "ok"
+        self._can_trace = self._can_trace or await self._call(TRACE, self._root) == OK
         return self._can_trace
 
-    async def assemble(self, run: Path, layers: Sequence[str]) -> str:
-        """Create the root directory of a traced run; return `ok` or the error message."""
-        return await self._call(ASSEMBLE, run, layers=layers)
-
     async def _call(self, verb: str, directory: Path, **fields: object) -> str:
-        reader, writer = await self.request(verb, directory, (), **fields)
+        reader, writer = await self._request(verb, directory, (), **fields)
         try:
             return (await reader.read()).decode(errors="replace")
         finally:
             writer.close()
-
-    async def pause(self, pod: Path) -> dict[str, object]:
-        """Start a pod's pause process; return the PIDs of the process and its shim."""
-        reader, writer = await self.request(PAUSE, pod)
-        try:
-            response = json.loads(await reader.read())
-        finally:
-            writer.close()
-        return {**response, "shim_started": start_time(response["shim"])}
 
     async def close(self) -> None:
         """Stop the server; the shims that it started keep running."""
@@ -135,7 +169,7 @@ class Engine:
 
 def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
     """Yield the PID and directory of each shim process with this verb below `root`."""
-    marker = b"\0%s\0%s\0" % (os.fsencode(SHIM), verb.encode())
+    marker = b"/shim/main.py\0%s\0" % verb.encode()  # earlier releases had it in another package
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
             with open(f"/proc/{pid}/cmdline", "rb") as file:
@@ -148,27 +182,25 @@ def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
 
 
 async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]]) -> None:
-    """Kill the unfinished work that a previous agent left below `root`.
+    """Kill the unfinished work that a previous caller left below `root`.
 
     That is its fork server, shims whose container has not started, and the pause processes
     that are not `recorded` for their directory.
     """
-    while servers := [pid for pid, _ in await in_thread(lambda: list(shims(root, SERVE)))]:
+    while servers := await _find(root, SERVE):
         await _kill(servers)  # repeat until no server can fork another shim
-    started = await in_thread(lambda: list(shims(root, RUN)))
-    await _kill([pid for pid, run in started if Container(run).state() is None])
+    started, paused = await _find(root, RUN), await _find(root, PAUSE)
+    await _kill(pid for pid in started if Container(started[pid]).started() is None)
+    await _kill(pid for pid in paused if pid not in recorded(paused[pid]))
     for verb in (USERS, ASSEMBLE):
-        await _kill([pid for pid, _ in await in_thread(list, shims(root, verb))])
-    pauses = await in_thread(lambda: list(shims(root, PAUSE)))
-    await _kill([pid for pid, directory in pauses if pid not in recorded(directory)])
+        await _kill(await _find(root, verb))
 
 
-async def kill_run(run: Path) -> None:
-    """Kill the shim of one run, and with it the container, at any stage."""
-    await _kill([pid for pid, _ in await in_thread(lambda: list(shims(run, RUN)))])
+async def _find(root: Path, verb: str) -> dict[int, Path]:
+    return await in_thread(lambda: dict(shims(root, verb)))
 
 
-async def _kill(pids: Sequence[int]) -> None:
+async def _kill(pids: Iterable[int]) -> None:
     for pid in pids:
         try:
             os.kill(pid, signal.SIGKILL)

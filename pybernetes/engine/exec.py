@@ -1,4 +1,4 @@
-"""Exec for the process runtime, with pipes or with a TTY.
+"""A command in a container, with pipes or with a TTY.
 
 The session owns its descriptors, and only asks the event loop when they are ready. With
 `connect_read_pipe`, uvloop closes a descriptor twice, and so may close another thread's file.
@@ -6,25 +6,21 @@ The session owns its descriptors, and only asks the event loop when they are rea
 
 import asyncio
 import errno
-import fcntl
 import os
-import struct
-import termios
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from contextlib import ExitStack, suppress
 from io import FileIO
 from pathlib import Path
 
-from .client import Connection
-from .container import KILLED
 from .shim.descriptors import is_readable
-from .shim.terminal import open_peer
+from .shim.terminal import open_peer, resize
 
 CHUNK_BYTES = 1 << 16
-
+KILLED = 137
 END_OF_INPUT = b"\x04"
 """The terminal's EOF character, Ctrl-D."""
 
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 Start = Callable[..., Awaitable[Connection]]
 """Starts the command with `descriptors` as its stdin, stdout and stderr."""
 
@@ -71,8 +67,7 @@ class ProcessExec:
 
     def resize(self, width: int, height: int) -> None:
         if self._is_terminal and self._stdin is not None and not self._stdin.closed:
-            size = struct.pack("HHHH", height, width, 0, 0)
-            fcntl.ioctl(self._stdin, termios.TIOCSWINSZ, size)
+            resize(self._stdin.fileno(), height, width)
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
         remaining = dict(self._outputs)

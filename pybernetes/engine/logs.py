@@ -32,16 +32,16 @@ class LogLine:
 
 
 async def read_log(
-    files: Container, *, follow: bool, tail: int | None = None
+    container: Container, *, follow: bool, tail: int | None = None
 ) -> AsyncGenerator[LogLine, None]:
     """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
-    with closing(LogReader(files.log, tail)) as reader:
+    with closing(LogReader(container.log, tail)) as reader:
         if not follow:
             for line in reader.read(reader.present_bytes):
                 yield line
             return
         while True:
-            is_running = files.is_running()  # checked first, so that no output is missed
+            is_running = container.running()  # checked first, so that no output is missed
             for line in reader.read():
                 yield line
             if not is_running:

@@ -1,13 +1,200 @@
-"""Type aliases that the shim's modules share."""
+"""What describes a container to its shim (`spec.json`), and what the shim records about it.
 
-from typing import Any
+A running container outlives an upgrade, so `Spec.parse` must read what every release has written.
+"""
 
-Spec = dict[str, Any]
-"""A `spec.json`, a part of it, or a request."""
-Streams = tuple[int, int, int]
-"""The descriptors of a program's stdin, stdout and stderr."""
-Device = tuple[str, int, int]
-"""The path, mode and number of a device."""
+from collections.abc import Mapping, Sequence
+from os.path import normpath
+from typing import Any, NamedTuple, Self
+
+
+class Mode(NamedTuple):
+    """How a container is isolated; see the package's table. Code asks for a trait, not a name."""
+
+    name: str
+    has_namespaces: bool = False
+    """Without them, its first process leads a process group, and its user is the host's."""
+    has_mounts: bool = False
+    """It can have an image and volumes."""
+    is_host_root: bool = False
+    """The shim can create devices, mount /sys, set trusted xattrs and become any user."""
+    is_rootless: bool = False
+    """The shim is root of a user namespace."""
+    is_traced: bool = False
+
+
+ROOT = Mode("root", has_namespaces=True, has_mounts=True, is_host_root=True)
+USER = Mode("user", has_namespaces=True, has_mounts=True, is_rootless=True)
+TRACED = Mode("traced", has_mounts=True, is_traced=True)
+PLAIN = Mode("plain")
+MODES = {each.name: each for each in (ROOT, USER, TRACED, PLAIN)}
+
+
+class Mount(NamedTuple):
+    """A bind mount of a host path."""
+
+    source: str
+    target: str
+    read_only: bool = False
+    recursive_read_only: bool = False
+    propagation: str = ""
+    """HostToContainer, Bidirectional, or empty for none."""
+    is_resolved: bool = False
+    """The source had no symlinks when it was checked, and must not have any now."""
+
+
+class Spec(NamedTuple):
+    """A container. An empty path means none."""
+
+    mode: Mode
+    labels: Mapping[str, Any] = {}
+    """The caller's own values. In the file they stand beside the fields."""
+
+    # --- the process ---
+    argv: Sequence[str] = ()
+    env: Mapping[str, str] = {}
+    """With layers, HOME defaults to the user's home directory."""
+    working_dir: str = ""
+    tty: bool = False
+    stdin: bool = False
+    """Keep standard input open for attached clients."""
+    stdin_once: bool = False
+    """Close it when the first one detaches."""
+    stop_signal: str = ""
+    runs_once: bool = False
+    """The record of its start has to outlast a power loss."""
+
+    # --- its user ---
+    user: str = ""
+    """As in an image config (`name`, `uid`, `uid:gid`, `name:group`), resolved in the layers."""
+    uid: int | None = None
+    gid: int | None = None
+    """These two take precedence over `user`."""
+    groups: Sequence[int] = ()
+    strict_groups: bool = False
+    """Ignore the memberships in the image's /etc/group."""
+    real_ids: bool = False
+    """Rootless, the user is a subordinate ID. Otherwise it is root, under another name."""
+
+    # --- its files ---
+    scratch: str = ""
+    """The directory for what it writes, which `Engine.create` sets."""
+    scratch_bytes: int = 1 << 30
+    """The limit if that is in memory: on the host's files, or on some file systems."""
+    layers: Sequence[str] = ()
+    """The directories of its image, topmost first. Without them, it runs on the host's files."""
+    volume_layers: Sequence[str] = ()
+    """Further layers that must not be removed while it runs."""
+    read_only_root: bool = False
+    volumes: Sequence[str] = ()
+    """Directories that the image declares; they are writable even with a read-only root."""
+    mounts: Sequence[Mount] = ()
+    files: Mapping[str, str] = {}
+    """The texts of files to create, by path."""
+    etc: Mapping[str, str] = {}
+    """The host's files that several containers mount over those, by the container's path."""
+    shm: str = ""
+    """The directory to mount at /dev/shm."""
+    devices: Mapping[str, str] = {}
+    """The host's devices, by the container's path."""
+
+    # --- without layers: what it sees of the host's files ---
+    hidden: Sequence[str] = ()
+    """Directories that are replaced by empty ones."""
+    shared: Sequence[str] = ()
+    """Paths inside those that stay visible."""
+    masked: Sequence[str] = ()
+    """Directories that are covered wherever they are visible."""
+    public_only: bool = False
+    """Even its root can read only world-readable files."""
+
+    # --- the paths of namespaces to enter ---
+    hostname: str = ""
+    netns: str = ""
+    """If empty, it has the host's network."""
+    ipcns: str = ""
+    pidns: str = ""
+    """If one of these two is empty, it gets a new namespace, or the host's as follows."""
+    host_ipc: bool = False
+    host_pid: bool = False
+    userns: str = ""
+    first_user: int = 0
+    """The host's UID of root in `userns`."""
+    cluster_userns: str = ""
+    """Rootless, the user namespace of the shim. If empty, it creates one."""
+    inside_userns: bool = False
+    """The shim is in that namespace already."""
+
+    # --- under the tracer: its addresses ---
+    ip: str = ""
+    """The address that it binds in place of all addresses; if empty, it binds what it asks for."""
+    ports: str = ""
+    """The directory in which the containers with that address record their ports."""
+    high_ports: bool = False
+    """The ports below 1024 are really higher; see `pybernetes.linux.high_ports`."""
+
+    # --- its restrictions ---
+    privileged: bool = False
+    capabilities: Sequence[int] | None = None
+    """None means all."""
+    no_new_privileges: bool = False
+    masked_proc: bool = True
+    seccomp: str = ""
+    """A BPF program in base64."""
+    apparmor: str = ""
+    cgroups: Sequence[str] = ()
+    """The `cgroup.procs` files that it joins before anything else."""
+    oom: str = ""
+    """The file with the cgroup's count of OOM kills: memory.events or memory.oom_control."""
+    oom_score: int | None = None
+
+    # --- its log ---
+    log_bytes_max: int = 10 << 20
+    log_files_max: int = 5
+    log_link: str = ""
+    """Where to keep a hard link to the current file."""
+
+    @classmethod
+    def parse(cls, tree: Mapping[str, Any]) -> Self:
+        """Return the spec in a `spec.json`. Up to 0.3.0, that had `traced` and `pod_ip`."""
+        fields = {"ip": tree.get("pod_ip", ""), **_fields_in(tree, cls._fields)}
+        fields["mode"] = TRACED if tree.get("traced") else MODES[tree.get("mode", PLAIN.name)]
+        fields["mounts"] = [Mount(**_fields_in(x, Mount._fields)) for x in tree.get("mounts", ())]
+        return cls(**fields, labels={key: tree[key] for key in tree.keys() - cls._fields})
+
+    def format(self) -> dict[str, Any]:
+        """Return the content of `spec.json`."""
+        tree = {**self.labels, **self._asdict(), "mode": self.mode.name}
+        del tree["labels"]
+        return tree | {"mounts": [each._asdict() for each in self.mounts]}
+
+    def mounts_in_order(self) -> list[Mount]:
+        """Return the mounts with parents first, so that none hides another."""
+        return sorted(self.mounts, key=lambda each: normpath(each.target).count("/"))
+
+
+class Started(NamedTuple):
+    """`state.json`, which exists before the container's program runs."""
+
+    started_at: str
+    """In RFC 3339."""
+    pid: int = 0
+    shim: int = 0
+    shim_started: str = ""
+    """The shim's start time, which tells it from a later process with its PID."""
+    boot: str = ""
+    """The boot ID, because both may repeat after a reboot. Early releases did not record it."""
+
+
+class Exited(NamedTuple):
+    """`exit.json`, which a shim writes last."""
+
+    code: int
+    finished_at: str
+    signal: int = 0
+    oom_killed: bool = False
+    start_error: str = ""
+    """Why the program could not be started."""
 
 
 class StartError(Exception):
@@ -19,3 +206,7 @@ def describe(error: Exception) -> str:
     if isinstance(error, OSError):
         return error.strerror if error.strerror and not error.filename else str(error)
     return str(error) if isinstance(error, StartError) else f"{type(error).__name__}: {error}"
+
+
+def _fields_in(tree: Mapping[str, Any], names: Sequence[str]) -> dict[str, Any]:
+    return {name: tree[name] for name in names if tree.get(name) is not None}

@@ -23,40 +23,39 @@ def number_of(name: str) -> int:
         raise ValueError(f'invalid signal: "{name}"') from error
 
 
-async def stop(run: Container, grace_s: float) -> None:
-    """Stop a run if it is running, and wait until it has exited."""
-    state = run.state()
-    if state is None or not run.is_running():
+async def stop(container: Container, grace_s: float) -> None:
+    """Stop a container if it is running, and wait until it has exited."""
+    if (state := container.running()) is None:
         return
-    spec = run.spec()
-    steps = ((number_of(spec.get("stop_signal", "")), grace_s), (signal.SIGKILL, None))
+    spec = container.spec()
+    steps = ((number_of(spec.stop_signal), grace_s), (signal.SIGKILL, None))
     for number, wait_s in steps:
         if wait_s == 0:
             continue
         try:
-            _signal(state["pid"], number, whole_group=spec["mode"] == "plain")
-        except PermissionError:  # it is in the user namespace of a pod network that has died
-            _signal(state["shim"], signal.SIGKILL, whole_group=False)
+            _signal(state.pid, number, whole_group=not spec.mode.has_namespaces)
+        except PermissionError:  # it is in the user namespace of a process that has died
+            _signal(state.shim, signal.SIGKILL, whole_group=False)
         try:
             async with asyncio.timeout(wait_s):
-                await gone(state["shim"])
+                await gone(state.shim)
             return
         except TimeoutError:
             continue
 
 
-def ignores_stop_signal(run: Container) -> bool:
-    """Return whether the kernel would drop a run's stop signal, as it does for `sleep`.
+def ignores_stop_signal(container: Container) -> bool:
+    """Return whether the kernel would drop a container's stop signal, as it does for `sleep`.
 
     The first process of a PID namespace gets only the signals that it catches, blocks or waits for.
     """
-    pid = (run.state() or {}).get("pid", 0)
+    pid = state.pid if (state := container.started()) else 0
     lines = (read_proc_file(pid, "status") or "").splitlines()
     status = {name: rest.split() for name, _, rest in (each.partition(":") for each in lines)}
     if status.get("NSpid", [""])[-1] != "1" or status["Threads"] != ["1"]:
         return False
     handled = int(status["SigCgt"][0], 16) | int(status["SigBlk"][0], 16)
-    if handled >> (number_of(run.spec().get("stop_signal", "")) - 1) & 1:
+    if handled >> (number_of(container.spec().stop_signal) - 1) & 1:
         return False
     waits_in = read_proc_file(pid, "wchan") or "0"
     return waits_in != "0" and "sig" not in waits_in  # such as tini, in sigtimedwait

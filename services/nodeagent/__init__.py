@@ -11,13 +11,12 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     pods                        one worker for each pod, with its probes and hooks
     devices, volumes            what a pod needs before it starts
     runtime                     processes, Docker or CRI behind one protocol
-    cgroups, images             resource limits; pulling and unpacking
-    host                        disks, mounts and privileges
-    boundaries, uninterrupted   errors and cancellation
+    cgroups, host               resource limits; disks, processes and log links
+    boundaries                  errors
     config, core                flags; pure decisions such as `core/pods/decide.py`
 
-Without a container engine, images are overlay layers that a cluster's nodes share under file locks
-(ADR 23). A DRA claim's preparation is recorded on disk before the driver is called.
+The process runtime stores images and runs containers with `pybernetes.engine` (ADR 23). A
+DRA claim's preparation is recorded on disk before the driver is called.
 
 The agent connects pods to a bridge (ADR 24), and publishes their host ports on its Node, for the
 proxy to listen on (ADR 25). In a rootless cluster, one process holds the network namespaces and

@@ -84,6 +84,11 @@ class Config(ComponentOptions):
         False, "keep hostPath volumes that do not exist on the host inside --data-dir"
     )
     bridge: str = option("pyb0", "bridge of the pod network; created if missing")
+    rootless: str = option(
+        "auto",
+        "whether the node has no bridge on the host, and runs containers without root where it can:"
+        " always, never, or auto (if --node-ip is in 127/8)",
+    )
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
     )
@@ -112,13 +117,23 @@ class Config(ComponentOptions):
         None, "kubeconfig for TLS bootstrapping; used if the node has no certificate"
     )
 
+    @property
+    def is_rootless(self) -> bool:
+        """`auto` is for the command lines of releases that lacked the flag."""
+        if self.rootless == "auto":
+            return IPv4Address(self.node_ip).is_loopback
+        return self.rootless == "always"
+
     def __post_init__(self) -> None:
         """Validate the flags. Raises ValueError."""
         parse_targets(self.metrics_targets)
         ComponentOptions.__post_init__(self)
-        if self.shutdown_on_sigterm not in ("auto", "always", "never"):
-            value = self.shutdown_on_sigterm
-            raise ValueError(f'--shutdown-on-sigterm: Unsupported value: "{value}"')
+        for flag, value in (
+            ("--shutdown-on-sigterm", self.shutdown_on_sigterm),
+            ("--rootless", self.rootless),
+        ):
+            if value not in ("auto", "always", "never"):
+                raise ValueError(f'{flag}: Unsupported value: "{value}"')
         if self.skip_probe_delays and self.runtime != "fake":
             raise ValueError("--skip-probe-delays: needs --runtime fake")
         if self.vxlan not in ("auto", "always"):

@@ -52,7 +52,7 @@ def arguments(image: Configuration, command: Sequence[str], args: Sequence[str])
 
 
 def anonymous_volumes(image: Configuration, mounted: Sequence[str]) -> list[str]:
-    """Return the image's volumes that no pod volume is mounted over."""
+    """Return the image's volumes that no other volume is mounted over."""
     mount_points = {posixpath.normpath(each) for each in mounted}
     declared = {posixpath.normpath("/" + each.lstrip("/")) for each in image.volumes}
     return sorted(declared - mount_points - {"/"})

@@ -23,7 +23,7 @@ ACCEPTED = (
 LAYERS_MAX = 127
 """Maximum layers per image: Docker's limit; the kernel accepts a few more."""
 NAME_CHARACTERS = 24
-"""Length of a layer directory name: 96 bits of the chain ID; 127 fit into one mount option."""
+"""Length of a layer directory name: 96 bits of the chain ID."""
 
 
 class ImageError(Exception):

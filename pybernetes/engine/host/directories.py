@@ -30,7 +30,7 @@ def copy(source: Path, partial: Path, target: Path) -> None:
             records = trees.read(source.parent, [source.name])
             trees.write(partial.parent, _changed(records, 0, name=os.fsencode(partial.name)))
             folders.sync(partial)
-        else:  # fake pods neither change files during the copy nor own any
+        else:  # without containers, nothing changes files during the copy or owns any
             shutil.copytree(source, partial, symlinks=True)
             os.sync()
     except OSError:
@@ -54,7 +54,7 @@ def remove(path: Path) -> None:
 
 
 def _require_space(source: Path, directory: Path) -> None:
-    """Do not fill the disk, which would evict pods, on every attempt."""
+    """Do not fill the disk on every attempt."""
     if (needed := usage.of_directory(source).bytes) > shutil.disk_usage(directory).free:
         raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: the copy needs {needed} bytes")
 

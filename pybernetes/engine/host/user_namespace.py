@@ -19,7 +19,7 @@ _last = Ids(ID_MAX, ID_MAX)
 def join(holder: int) -> None:
     """Enter the user and mount namespaces of the process `holder`. Raises OSError.
 
-    The caller has one thread. The mounts of pods then outlive their agent.
+    The caller has one thread. Its mounts then outlive it.
     """
     on_host = Ids(os.geteuid(), os.getegid())
     os.environ.setdefault("HOME", os.path.expanduser("~"))  # or it would be root's

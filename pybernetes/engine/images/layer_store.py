@@ -29,6 +29,7 @@ from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.linux.machine import boot_id
 from pybernetes.primitives.dataclass import dataclass
 
+from ..container import read_record
 from ..host import folders, privileges, usage
 from . import seals
 from .seals import Seal
@@ -338,15 +339,6 @@ def records(directory: Path) -> Iterator[dict[str, Any]]:
     """Yield the records in a directory. Raises OSError if it exists but cannot be read."""
     paths = (each for each in _entries(directory) if each.suffix == ".json")
     yield from filter(None, map(read_record, paths))
-
-
-def read_record(path: Path) -> dict[str, Any] | None:
-    """Return a record; None if it is missing, or a power failure has left it incomplete."""
-    try:
-        content: dict[str, Any] = json.loads(path.read_bytes())
-    except (FileNotFoundError, ValueError):
-        return None
-    return content
 
 
 def _entries(directory: Path) -> list[Path]:

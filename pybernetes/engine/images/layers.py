@@ -1,4 +1,4 @@
-"""Unpacks each image layer once, however many pods and agents need it concurrently."""
+"""Unpacks each image layer once, however many containers and processes need it concurrently."""
 
 import asyncio
 import json

@@ -18,10 +18,11 @@ from typing import Any
 from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.primitives.dataclass import dataclass
 
+from ..container import read_record
 from ..core.configuration import Configuration, configuration
 from ..host import folders, user_namespace
 from . import location
-from .layer_store import LayerStore, kind, read_record, records
+from .layer_store import LayerStore, kind, records
 
 OWNERS = "-owners"
 EMPTY_LAYER = "empty"

@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from ..spec import Spec, Streams
-from .descriptors import is_readable
+from ..spec import Spec
+from .descriptors import Streams, is_readable
 from .log import Log
 from .terminal import resize
 
@@ -34,8 +34,6 @@ BACKLOG_POLL_MS, EXIT_POLL_MS = 1000, 100
 """Poll timeouts while a client lags, and while a container's remaining processes exit."""
 CLIENTS_MAX = 64
 FRAME_BYTES_MAX = 1 << 20
-END_OF_INPUT = b"\x04"
-"""The terminal's EOF character, Ctrl-D."""
 
 
 class Client:
@@ -94,7 +92,7 @@ class Console:
         self.stdin = stdin
         self.listener = listener
         self.terminal = terminal
-        self.stdin_once = bool(spec.get("stdin_once"))
+        self.stdin_once = spec.stdin_once
         self.clients: dict[int, Client] = {}
         self.pending_input = b""
         self.is_closing = False
@@ -280,10 +278,10 @@ def streams(spec: Spec) -> tuple[Streams | None, dict[int, str], int | None]:
 
     A container with a TTY creates it later, in its own /dev, so that its name resolves.
     """
-    if spec.get("tty"):
+    if spec.tty:
         return None, {}, None
     out, err = os.pipe(), os.pipe()
-    if spec.get("stdin"):
+    if spec.stdin:
         source, sink = os.pipe()
     else:
         source, sink = os.open("/dev/null", os.O_RDONLY), None

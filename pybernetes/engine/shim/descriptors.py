@@ -4,6 +4,8 @@ import select
 import socket
 import struct
 
+Streams = tuple[int, int, int]
+"""The descriptors of a program's stdin, stdout and stderr."""
 DESCRIPTOR = struct.Struct("i")
 
 

@@ -1,4 +1,4 @@
-"""Runs a command in a running container, with its confinement, for `kubectl exec` and probes."""
+"""Runs a command in a running container, with its confinement."""
 
 import fcntl
 import json
@@ -13,7 +13,7 @@ from contextlib import suppress
 from pybernetes.linux import namespaces, prctl
 from pybernetes.linux.pids import exit_descriptor
 
-from ..spec import Spec, StartError, describe
+from ..spec import Spec, Started, StartError, describe
 from . import host
 from .init import apply_identity, execute, join, trace
 from .terminal import set_controlling_terminal
@@ -25,20 +25,22 @@ NOT_ALLOWED, NOT_FOUND = 126, 127
 """The shell's exit codes for a command that cannot be started."""
 
 
-def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
+def enter(
+    directory: str, argv: Sequence[str], streams: Sequence[int], client: socket.socket, *, tty: bool
+) -> int:
     """Run a command on three streams and send its exit code.
 
-    It is killed when the agent disconnects or the container exits.
+    It is killed when the client disconnects or the container exits.
     """
-    with open(f"{request['directory']}/spec.json") as file:
-        spec = json.load(file)
-    with open(f"{request['directory']}/state.json") as file:
-        container_pid = json.load(file)["pid"]
+    with open(f"{directory}/spec.json") as file:
+        spec = Spec.parse(json.load(file))._replace(argv=argv, tty=tty)
+    with open(f"{directory}/state.json") as file:
+        container_pid = Started(**json.load(file)).pid
     opened_namespaces = []
     try:
         container = exit_descriptor(container_pid)
         # Otherwise it has no namespaces, and those of another user's process cannot be read.
-        if spec["mode"] != "plain" or host.can_isolate():
+        if spec.mode.has_namespaces or host.can_isolate():
             enter_user_namespace(container_pid)
             opened_namespaces = open_namespaces(container_pid)
             if not shares_namespace(container_pid, "pid"):
@@ -51,7 +53,7 @@ def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
     if pid == 0:
         for number, descriptor in enumerate(streams):
             os.dup2(descriptor, number)
-        os._exit(command(spec, request, container_pid, opened_namespaces))
+        os._exit(command(spec, container_pid, opened_namespaces))
     for descriptor in [*streams, *opened_namespaces]:
         os.close(descriptor)
     poll = select.poll()
@@ -89,21 +91,21 @@ def shares_namespace(pid: int, name: str) -> bool:
     return os.path.samefile(f"/proc/{pid}/ns/{name}", f"/proc/self/ns/{name}")
 
 
-def command(spec: Spec, request: Spec, container_pid: int, entered: Sequence[int]) -> int:
+def command(spec: Spec, container_pid: int, entered: Sequence[int]) -> int:
     """Exec the command; return an exit code if that fails."""
     prctl.die_with_parent()
     os.setsid()
     try:
-        join(spec)
+        userns = join(spec)
         trace(spec, container_pid)
         sys.meta_path.clear()  # from here on an import would run the image's code, as root
         for descriptor in entered:
             namespaces.enter(descriptor)
-        if request["tty"]:
+        if spec.tty:
             set_controlling_terminal()
-            spec["env"].setdefault("TERM", "xterm")
-        apply_identity(spec)
-        execute(request["argv"], spec["env"])
+        execute(
+            spec.argv, ({"TERM": "xterm"} if spec.tty else {}) | {**apply_identity(spec, userns)}
+        )
     except (StartError, OSError) as error:
         os.write(2, f"{describe(error)}\n".encode())
         return NOT_ALLOWED if isinstance(error.__cause__, PermissionError) else NOT_FOUND

@@ -107,7 +107,7 @@ def can_isolate() -> bool:
 
 def is_isolated(spec: Spec) -> bool:
     """Return whether `isolate` applies to a container."""
-    return spec["mode"] == "plain" and bool(spec.get("masked")) and can_isolate()
+    return not spec.mode.has_namespaces and bool(spec.masked) and can_isolate()
 
 
 def forbid_inspecting_others() -> None:

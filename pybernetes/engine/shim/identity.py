@@ -1,8 +1,8 @@
-"""Resolves a container's user and groups: the pod spec first, then the image and its files."""
+"""Resolves a container's user and groups: its spec first, then the image and its files."""
 
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from pybernetes.linux import namespaces, prctl, users
@@ -10,17 +10,16 @@ from pybernetes.linux import namespaces, prctl, users
 from ..spec import Spec, StartError
 
 
-def complete(spec: Spec, locate: Callable[[str], str] = str) -> None:
-    """Resolve user, group, groups and HOME from the image's files, which `locate` finds.
+def resolved(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
+    """Add user, group, groups and HOME from the image's files, which `locate` finds.
 
-    Containers on the host's files get only the IDs in the pod spec, not the host's group
-    memberships.
+    A container on the host's files gets only the IDs in its spec, not the host's memberships.
     """
-    if not spec.get("layers"):
-        return
-    user, _, group = (spec.get("user") or "0").partition(":")
-    if spec["uid"] is not None:
-        user, group = str(spec["uid"]), ""
+    if not spec.layers:
+        return spec
+    user, _, group = (spec.user or "0").partition(":")
+    if spec.uid is not None:
+        user, group = str(spec.uid), ""
     passwd = table(locate("/etc/passwd"))
     passwd_entry = next((each for each in passwd if each[0] == user), None)
     passwd_entry = passwd_entry or next((each for each in passwd if each[2] == user), None)
@@ -32,11 +31,12 @@ def complete(spec: Spec, locate: Callable[[str], str] = str) -> None:
     if not gid.isdigit():
         raise StartError(f"unable to find group {group}: no matching entries in group file")
     member_of = [int(each[2]) for each in groups if name and name in each[3].split(",")]
-    spec["uid"] = int(uid)
-    spec["gid"] = int(gid) if spec["gid"] is None else spec["gid"]
-    if not spec.get("strict_groups"):
-        spec["groups"] = sorted({*(spec["groups"] or ()), *member_of})
-    spec["env"].setdefault("HOME", rest[1] if len(rest) > 1 and rest[1] else "/")
+    return spec._replace(
+        uid=int(uid),
+        gid=int(gid) if spec.gid is None else spec.gid,
+        groups=spec.groups if spec.strict_groups else sorted({*spec.groups, *member_of}),
+        env={"HOME": rest[1] if len(rest) > 1 and rest[1] else "/", **spec.env},
+    )
 
 
 def table(path: str) -> list[list[str]]:
@@ -48,38 +48,37 @@ def table(path: str) -> list[list[str]]:
 
 def has_real_ids(spec: Spec) -> bool:
     """Return whether a rootless container may be any user. Root loses no file by that."""
-    return bool(spec.get("real_ids") or (spec.get("inside_userns") and not spec["uid"]))
+    return spec.real_ids or (spec.inside_userns and not spec.uid)
 
 
 def has_own_ids(spec: Spec) -> bool:
     """Return whether the container can switch to its IDs, and needs no further user namespace."""
-    if spec["mode"] != "user":
-        return not spec.get("users")
-    uid, gid = spec["uid"] or 0, spec["gid"] or 0
-    is_mapped = uid <= users.last_ids().uid and gid <= users.last_ids().gid
-    return has_real_ids(spec) and is_mapped
+    if not spec.mode.is_rootless:
+        return not spec.userns
+    last = users.last_ids()
+    return has_real_ids(spec) and (spec.uid or 0) <= last.uid and (spec.gid or 0) <= last.gid
 
 
-def take(spec: Spec) -> None:
+def take(spec: Spec, userns: int | None) -> None:
     """Switch to the container's user and groups, dropping all other groups."""
-    uid, gid, groups = spec.get("uid"), spec.get("gid"), spec.get("groups") or []
-    if spec["mode"] == "user":
+    uid, gid, groups = spec.uid, spec.gid, spec.groups
+    if spec.mode.is_rootless:
         take_rootless(uid or 0, gid or 0, groups, is_real=has_real_ids(spec))
         return
-    if spec["mode"] == "root":
-        chown_streams((uid or 0) + spec.get("first_user", 0))
-    elif spec["mode"] == "plain" and uid and os.geteuid() == 0:
+    if spec.mode.is_host_root:
+        chown_streams((uid or 0) + spec.first_user)
+    elif uid is None and gid is None and not groups:
+        return
+    elif uid and os.geteuid() == 0:
         with suppress(PermissionError):  # without CAP_CHOWN only /dev/stdout cannot be opened
             chown_streams(uid)
-    if spec.get("users"):  # from here on, IDs are those of the pod's user namespace
-        namespaces.enter(spec["users"])
+    if userns is not None:  # from here on, IDs are those of that namespace
+        namespaces.enter(userns)
         uid, gid = uid or 0, gid or 0
-    if spec["mode"] == "plain" and uid is None and gid is None and not groups:
-        return
     switch(uid, gid, groups)
 
 
-def take_rootless(uid: int, gid: int, groups: list[int], *, is_real: bool) -> None:
+def take_rootless(uid: int, gid: int, groups: Sequence[int], *, is_real: bool) -> None:
     """Switch to the nearest IDs of the namespace; a nested one renames them if they differ.
 
     Without real IDs, the nearest are always root's.
@@ -94,7 +93,7 @@ def take_rootless(uid: int, gid: int, groups: list[int], *, is_real: bool) -> No
         users.enter(uid, gid)
 
 
-def switch(uid: int | None, gid: int | None, groups: list[int]) -> None:
+def switch(uid: int | None, gid: int | None, groups: Sequence[int]) -> None:
     """Set the groups if that is allowed, and then the IDs that are given."""
     if os.geteuid() == 0 and users.may_set_groups():
         os.setgroups([*([] if gid is None else [gid]), *(each for each in groups if each != gid)])

@@ -62,9 +62,11 @@ class Log:
         """Open the current file, and link it for log collectors."""
         self.file = open(self.path, "ab", buffering=0)  # noqa: SIM115 (open until it is full)
         directory = os.path.dirname(self.link)
-        # a pod may have put a symlink there
+        # a container may have put a symlink there
         if self.link and os.path.realpath(directory) == directory:
-            with suppress(OSError):  # a pod may have removed the directory; logging must continue
+            with suppress(
+                OSError
+            ):  # a container may have removed the directory; logging must continue
                 if os.path.lexists(self.link):
                     os.unlink(self.link)
                 os.link(self.path, self.link)

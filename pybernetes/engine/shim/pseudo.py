@@ -23,8 +23,10 @@ from pybernetes.linux.mounting import (
     unmount,
 )
 
-from ..spec import Device, Spec, StartError
+from ..spec import Spec, StartError
 
+Device = tuple[str, int, int]
+"""The path, mode and number of a device."""
 MASKED = (
     *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
     *("/proc/latency_stats", "/proc/sched_debug", "/proc/scsi", "/proc/timer_list"),
@@ -59,21 +61,21 @@ def make_mount_point(path: str) -> None:
 
 def make_sys(groups: Sequence[Mounted], host_sys: str, spec: Spec) -> None:
     """Mount /sys, and below it the hierarchies that `cgroup_mounts` returned."""
-    flags = NOSUID_NODEV_NOEXEC | (0 if spec.get("privileged") else MS_RDONLY)
+    flags = NOSUID_NODEV_NOEXEC | (0 if spec.privileged else MS_RDONLY)
     make_mount_point("/sys")
     try:
         mount("sysfs", "/sys", "sysfs", flags)
     except OSError:  # rootless: in the host's network, or if parts of its /sys are masked
-        if spec["mode"] == "root":
+        if spec.mode.is_host_root:
             raise
         copy_sys(host_sys, flags)
-    is_v1 = bool(groups) and groups[0][0] != CGROUPS  # cgroup v1: one directory per hierarchy
+    is_v1 = bool(groups) and groups[0].path != CGROUPS  # cgroup v1: one directory per hierarchy
     if is_v1:
         mount("tmpfs", CGROUPS, "tmpfs", NOSUID_NODEV_NOEXEC, "mode=755,size=64k")
     for path, kind, options, *_ in groups:
         os.makedirs(path, exist_ok=True)
         # Rootless, a sandbox may forbid it. Programs then find no limits, as without cgroups.
-        with suppress(OSError) if spec["mode"] == "user" else nullcontext():
+        with suppress(OSError) if spec.mode.is_rootless else nullcontext():
             mount(kind, path, kind, flags, options)
     if is_v1:
         change(CGROUPS, MS_BIND | MS_REMOUNT | flags)
@@ -105,15 +107,15 @@ def mask() -> None:
 
 
 def cgroup_mounts(mounted: Sequence[Mounted]) -> list[Mounted]:
-    """Return (path, type, options) of each hierarchy of the cgroup version in use, as runc."""
+    """Return each hierarchy of the cgroup version in use, as runc."""
     mounts = []
     for path, kind, options, *_ in mounted:
         if kind in ("cgroup", "cgroup2") and path.startswith(CGROUPS):
             valid = [each for each in options.split(",") if not each.startswith(IGNORED)]
             mounts.append(Mounted(path, kind, ",".join(valid)))
     # On a hybrid host, programs that find a cgroup2 mount would look for their limits there.
-    unified = [each for each in mounts if each[0] == CGROUPS]
-    return unified or [each for each in mounts if each[1] == "cgroup"]
+    unified = [each for each in mounts if each.path == CGROUPS]
+    return unified or [each for each in mounts if each.type == "cgroup"]
 
 
 def devices(spec: Spec) -> dict[str, int]:
@@ -122,12 +124,11 @@ def devices(spec: Spec) -> dict[str, int]:
     Where possible they are new device nodes, since root in a container may change their owner and
     mode.
     """
-    sources = {f"/dev/{name}": f"/dev/{name}" for name in DEVICES}
-    sources.update(spec.get("devices") or {})
-    mount("tmpfs", spec["scratch"], "tmpfs", MS_NOSUID | MS_NOEXEC, "size=64k")
+    sources = {**{f"/dev/{name}": f"/dev/{name}" for name in DEVICES}, **spec.devices}
+    mount("tmpfs", spec.scratch, "tmpfs", MS_NOSUID | MS_NOEXEC, "size=64k")
     mount_fds = {}
     for number, (target, source) in enumerate(sources.items()):
-        path, device = f"{spec['scratch']}/{number}", os.stat(source)
+        path, device = f"{spec.scratch}/{number}", os.stat(source)
         if not (stat.S_ISCHR(device.st_mode) or stat.S_ISBLK(device.st_mode)):
             mount_fds[target] = copy_mount(source)
             continue
@@ -139,7 +140,7 @@ def devices(spec: Spec) -> dict[str, int]:
             os.chown(path, device.st_uid, device.st_gid)
             os.chmod(path, stat.S_IMODE(device.st_mode))
             mount_fds[target] = copy_mount(path)
-    unmount(spec["scratch"])
+    unmount(spec.scratch)
     return mount_fds
 
 
@@ -151,9 +152,8 @@ def host_devices() -> list[Device]:
         for name in files:
             path = f"{directory}/{name}"
             info = os.lstat(path)
-            if path not in PRIVATE_DEVICES and stat.S_ISCHR(info.st_mode) | stat.S_ISBLK(
-                info.st_mode
-            ):
+            is_device = stat.S_ISCHR(info.st_mode) or stat.S_ISBLK(info.st_mode)
+            if is_device and path not in PRIVATE_DEVICES:
                 device_nodes.append((path, info.st_mode, info.st_rdev))
     return device_nodes
 
@@ -161,8 +161,8 @@ def host_devices() -> list[Device]:
 def make_devices(spec: Spec, extra: Sequence[Device]) -> None:
     """Populate /dev with symlinks, private file systems, and the `extra` host devices."""
     make_mount_point("/dev")
-    flags = MS_NOSUID | (0 if spec.get("privileged") else MS_NODEV)
-    owner = spec.get("first_user", 0)
+    flags = MS_NOSUID | (0 if spec.privileged else MS_NODEV)
+    owner = spec.first_user
     mount("tmpfs", "/dev", "tmpfs", flags, f"mode=755,size=64k,uid={owner},gid={owner}")
     for name, target in LINKS.items():
         os.symlink(target, f"/dev/{name}")
@@ -171,9 +171,9 @@ def make_devices(spec: Spec, extra: Sequence[Device]) -> None:
     group = f",gid={owner + TTY}" if users.last_ids().gid >= TTY else ""
     options = f"newinstance,ptmxmode=0666,mode=0620{group}"
     mount("devpts", "/dev/pts", "devpts", MS_NOSUID | MS_NOEXEC, options)
-    if not (spec["mode"] == "user" and spec.get("host_ipc")):  # only root may mount the host's
+    if not (spec.mode.is_rootless and spec.host_ipc):  # only root may mount the host's
         mount("mqueue", "/dev/mqueue", "mqueue", NOSUID_NODEV_NOEXEC)
-    if not spec.get("shm"):
+    if not spec.shm:
         mount("tmpfs", "/dev/shm", "tmpfs", NOSUID_NODEV_NOEXEC, "mode=1777,size=64m")
     for path, kind, number in extra:
         os.makedirs(os.path.dirname(path), exist_ok=True)

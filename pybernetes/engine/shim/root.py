@@ -34,7 +34,7 @@ from pybernetes.linux.mounting import (
     put_mount,
 )
 
-from ..spec import Spec, StartError
+from ..spec import Mount, Spec, StartError
 from . import host
 from .pseudo import (
     cgroup_mounts,
@@ -63,20 +63,20 @@ PROPAGATION = {"": MS_PRIVATE, "HostToContainer": MS_SLAVE, "Bidirectional": 0}
 
 def make_root(spec: Spec) -> None:
     """Build the container's root file system and pivot into it; writes stay private."""
-    volumes = [(each["target"], volume(each, spec)) for each in in_order(spec["mounts"])]
-    volumes = shared_etc(spec) + volumes
-    is_root, mounted = spec["mode"] == "root", below("/")
-    is_on_host = not spec.get("layers")
-    is_privileged = bool(spec.get("privileged"))
-    extra_devices = host_devices() if is_privileged and is_root else []
-    trees = {"/dev/shm": copy_mount(spec["shm"])} if spec.get("shm") else {}
+    volumes = [
+        (each.target, volume(each, spec)) for each in (*shared_etc(spec), *spec.mounts_in_order())
+    ]
+    is_root, mounted = spec.mode.is_host_root, below("/")
+    is_on_host = not spec.layers
+    extra_devices = host_devices() if spec.privileged and is_root else []
+    trees = {"/dev/shm": copy_mount(spec.shm)} if spec.shm else {}
     change("/", MS_REC | MS_PRIVATE)
     trees |= devices(spec)
     overlay(spec)
     mounts = host_mounts(mounted, spec) if is_on_host and is_root else {}
     shared = shared_trees(spec) if is_on_host else {}
     sys.meta_path.clear()  # from here on an import would run the image's code, as root
-    with pivoted(f"{spec['scratch']}/root") as old:
+    with pivoted(f"{spec.scratch}/root") as old:
         empty = fill_with_host(mounts, shared, spec) if is_on_host else []
         writable = ["/", *(each for each in empty if not is_below(each, *dict(volumes)))]
         make_mount_point("/proc")
@@ -85,19 +85,19 @@ def make_root(spec: Spec) -> None:
         make_devices(spec, extra_devices)
         for target, tree in trees.items():
             put(tree, target)
-        if spec.get("masked_proc", True) and not is_privileged:
+        if spec.masked_proc and not spec.privileged:
             mask()
-        users.set_owner(spec.get("first_user", 0))
-        for path, text in spec["files"].items():
+        users.set_owner(spec.first_user)
+        for path, text in spec.files.items():
             replace_file(path, text)
-        make_directory(spec["working_dir"] or "/")
+        make_directory(spec.working_dir or "/")
         for target, tree in volumes:
             put(tree, target)
-        for path in spec.get("volumes") or ():  # declared by the image; their contents are kept
+        for path in spec.volumes:  # declared by the image; their contents are kept
             make_directory(path)
-            if spec.get("read_only_root"):
+            if spec.read_only_root:
                 mount(path, path, flags=MS_BIND)
-        for target in filter(is_mount, writable) if spec.get("read_only_root") else ():
+        for target in filter(is_mount, writable) if spec.read_only_root else ():
             change(target, MS_BIND | MS_REMOUNT | MS_RDONLY | flags_of(target))
         users.set_owner(0)
 
@@ -112,9 +112,9 @@ def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: 
     for target, tree in mounts.items():
         if os.path.exists(target):  # otherwise it is inside a private directory
             put(tree, target)
-    owner = spec.get("first_user", 0)
-    home = f"mode=755,size={spec['scratch_bytes']},uid={owner},gid={owner}"
-    for target in spec["hidden"]:
+    owner = spec.first_user
+    home = f"mode=755,size={spec.scratch_bytes},uid={owner},gid={owner}"
+    for target in spec.hidden:
         make_directory(target)
         options = "mode=1777,size=64m" if target in TEMPORARY else home
         mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, options)
@@ -125,18 +125,18 @@ def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: 
             make_directory(os.path.dirname(target))
             with suppress(FileExistsError):  # it was visible anyway
                 os.symlink(tree_or_link, target)
-    return [*spec["hidden"], *shared, *host.mask(spec["masked"])]
+    return [*spec.hidden, *shared, *host.mask(spec.masked)]
 
 
 def overlay(spec: Spec) -> None:
     """Mount the root overlay, with the layers or the host's files as lower directories."""
-    base, layers = spec["scratch"], spec.get("layers")
-    options, flags = overlay_options(spec), 0 if spec.get("privileged") else MS_NODEV
+    base, layers = spec.scratch, spec.layers
+    options, flags = overlay_options(spec), 0 if spec.privileged else MS_NODEV
     if not layers:
         mount_scratch(spec)
-        if spec["mode"] == "root":
+        if spec.mode.is_host_root:
             top = mapped("/", base, spec)
-            host.mount_writable(top, base, flags, options, public_only=spec["public_only"])
+            host.mount_writable(top, base, flags, options, public_only=spec.public_only)
         else:
             mount(f"{base}/root", f"{base}/root", flags=MS_BIND)  # pivot_root needs a mount point
             overlay_each(base, options)
@@ -157,30 +157,30 @@ def overlay(spec: Spec) -> None:
 
 def overlay_options(spec: Spec) -> str:
     """Use `volatile`: a container's writes are not needed after a reboot, so skip syncing."""
-    return "volatile" if spec["mode"] == "root" else "volatile,userxattr"
+    return "volatile" if spec.mode.is_host_root else "volatile,userxattr"
 
 
 def mapped(path: str, work_dir: str, spec: Spec) -> str:
-    """Return an ID-mapped mount of a directory if the pod has a user namespace."""
-    if not spec.get("userns"):
+    """Return an ID-mapped mount of a directory if the container has a user namespace."""
+    if not spec.userns:
         return path
     os.makedirs(f"{work_dir}/lower")
-    put_mount(copy_mount(path, deep=False, userns=spec["userns"]), f"{work_dir}/lower")
+    put_mount(copy_mount(path, deep=False, userns=spec.userns), f"{work_dir}/lower")
     return f"{work_dir}/lower"
 
 
 def mount_scratch(spec: Spec) -> None:
     """Put the container's writable layer on a tmpfs."""
-    mount("tmpfs", spec["scratch"], "tmpfs", MS_NOSUID, f"mode=755,size={spec['scratch_bytes']}")
+    mount("tmpfs", spec.scratch, "tmpfs", MS_NOSUID, f"mode=755,size={spec.scratch_bytes}")
     make_scratch(spec)
 
 
 def make_scratch(spec: Spec) -> None:
     """Create the directories of an overlay."""
     for name in ("upper", "work", "root"):
-        os.makedirs(f"{spec['scratch']}/{name}", 0o755, exist_ok=True)
-    if first := spec.get("first_user"):
-        os.chown(f"{spec['scratch']}/upper", first, first)
+        os.makedirs(f"{spec.scratch}/{name}", 0o755, exist_ok=True)
+    if first := spec.first_user:
+        os.chown(f"{spec.scratch}/upper", first, first)
 
 
 def overlay_each(base: str, options: str) -> None:
@@ -204,21 +204,21 @@ def overlay_each(base: str, options: str) -> None:
 
 def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
     """Clone the host's mounts of real file systems non-recursively, parents first."""
-    excluded = [*spec["hidden"], *spec["masked"], *spec["files"]]  # a container mounts /etc/hosts
+    excluded = [*spec.hidden, *spec.masked, *spec.files]  # a container mounts /etc/hosts
     kinds = {target: kind for target, kind, *_ in mounted if kind not in PSEUDO and target != "/"}
     copies = {}
     for number, target in enumerate(sorted(kinds)):
         # Skip mounts that even root cannot access, such as some users' own mounts.
         if is_below(target, *excluded) or not os.access(target, os.F_OK):
             continue
-        work_dir, source = f"{spec['scratch']}/mounts/{number}", target
+        work_dir, source = f"{spec.scratch}/mounts/{number}", target
         if os.path.isdir(target):
             source = mapped_if_possible(target, work_dir, spec)
             # squashfs mounts are packages, and there are often many
-            if spec["public_only"] and kinds[target] != "squashfs":
+            if spec.public_only and kinds[target] != "squashfs":
                 with suppress(OSError):  # not every file system can be a layer: masks remain
                     source = host.mount_public(source, work_dir)
-        elif spec["public_only"] and not os.stat(target).st_mode & stat.S_IROTH:
+        elif spec.public_only and not os.stat(target).st_mode & stat.S_IROTH:
             continue
         copies[target] = copy_mount(source, MS_RDONLY, deep=False)
     return copies
@@ -227,8 +227,8 @@ def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
 def shared_trees(spec: Spec) -> dict[str, Tree]:
     """Clone the paths that stay visible inside hidden directories; writes stay private."""
     trees: dict[str, Tree] = {}
-    for number, path in enumerate(spec["shared"]):
-        work_dir = f"{spec['scratch']}/shared/{number}"
+    for number, path in enumerate(spec.shared):
+        work_dir = f"{spec.scratch}/shared/{number}"
         if os.path.islink(path):
             trees[path] = os.readlink(path)
         elif os.path.isfile(path):
@@ -236,9 +236,8 @@ def shared_trees(spec: Spec) -> dict[str, Tree]:
         elif os.path.isdir(path):
             lower, options = mapped_if_possible(path, work_dir, spec), overlay_options(spec)
             try:
-                public_only = spec["public_only"]
                 top = host.mount_writable(
-                    lower, work_dir, MS_NODEV, options, public_only=public_only
+                    lower, work_dir, MS_NODEV, options, public_only=spec.public_only
                 )
                 trees[path] = copy_mount(top)
             except OSError:  # rootless, a directory with mounts below it cannot be a layer
@@ -254,20 +253,13 @@ def mapped_if_possible(path: str, work_dir: str, spec: Spec) -> str:
         return path
 
 
-def in_order(mounts: Sequence[Spec]) -> list[Spec]:
-    """Sort volumes parents first, so that none hides another."""
-    return sorted(mounts, key=lambda each: os.path.normpath(each["target"]).count("/"))
-
-
-def volume(mount_spec: Spec, spec: Spec) -> int:
+def volume(bound: Mount, spec: Spec) -> int:
     """Clone a volume's host path with the container's mount attributes."""
-    attributes = 0 if spec.get("privileged") else MS_NODEV
-    propagation = PROPAGATION[mount_spec.get("propagation", "")]
-    top = MS_RDONLY if mount_spec["read_only"] else 0
-    attributes |= top if mount_spec.get("recursive_read_only") else 0
-    source, userns = mount_spec["source"], spec.get("userns") or ""
-    with unchanged(source) if mount_spec.get("is_resolved") else nullcontext(source) as path:
-        return copy_mount(path, attributes, top=top, propagation=propagation, userns=userns)
+    top = MS_RDONLY if bound.read_only else 0
+    attributes = (0 if spec.privileged else MS_NODEV) | (top if bound.recursive_read_only else 0)
+    propagation = PROPAGATION[bound.propagation]
+    with unchanged(bound.source) if bound.is_resolved else nullcontext(bound.source) as path:
+        return copy_mount(path, attributes, top=top, propagation=propagation, userns=spec.userns)
 
 
 @contextmanager
@@ -279,13 +271,10 @@ def unchanged(source: str) -> Iterator[str]:
         yield path
 
 
-def shared_etc(spec: Spec) -> list[tuple[str, int]]:
-    """Clone the pod's files for /etc, so that its containers see each other's changes."""
-    read_only = bool(spec.get("read_only_root"))
-    return [
-        (target, volume({"source": source, "read_only": read_only and target != HOSTS}, spec))
-        for target, source in (spec.get("etc") or {}).items()
-    ]
+def shared_etc(spec: Spec) -> Iterator[Mount]:
+    """Yield the files for /etc in which containers see each other's changes."""
+    for target, source in spec.etc.items():
+        yield Mount(source, target, read_only=spec.read_only_root and target != HOSTS)
 
 
 def put(tree: int, target: str) -> None:

@@ -13,15 +13,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.linux import namespaces, users
-from pybernetes.linux.pids import exit_descriptor
+from pybernetes.linux.pids import exit_descriptor, start_time
 
-from ..spec import Spec, StartError
+from ..spec import Exited, Spec, Started, StartError
 from .console import READ_BYTES, Console, listen, streams
 from .descriptors import receive
 from .init import TERMINAL, container
 from .log import Log, now
 
-LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
 SHIM_OOM_SCORE_ADJ = "-999"
 """The shim's oom_score_adj, as in other engines, since a container dies with its shim."""
 
@@ -32,14 +31,13 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     `client` receives `ok` once the program runs, or else the error.
     """
     with open(f"{directory}/spec.json") as file:
-        spec = json.load(file)
+        spec = Spec.parse(json.load(file))
     os.umask(0o077)  # the logs must be private
-    lock_layers([*(spec.get("layers") or ()), *spec.get("volume_layers", ())])
+    lock_layers([*spec.layers, *spec.volume_layers])
     listener = listen(directory)
     child_streams, outputs, stdin = streams(spec)
     shim_socket, child_socket = socket.socketpair()
-    enter_user_namespace(spec)
-    enter_pid_namespace(spec)
+    enter_namespaces(spec)
     started = now()
     pid = os.fork()
     if pid == 0:
@@ -49,25 +47,25 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     for descriptor in set(child_streams or ()):
         os.close(descriptor)
     exit_fd = exit_descriptor(pid)
-    # Record the process before it execs, so that this agent or the next can find it.
+    # Record the process before it execs, so that this client or the next can find it.
     record_start(directory, pid, started, boot)
-    if spec.get("runs_once"):
+    if spec.runs_once:
         sync(directory)
     terminal, error_text = wait_for_exec(shim_socket)
     if error_text:
         os.waitpid(pid, 0)
         os.unlink(f"{directory}/state.json")
         raise StartError(error_text.decode(errors="replace"))
-    with suppress(BrokenPipeError):  # the agent has exited; the next one finds this shim
+    with suppress(BrokenPipeError):  # the client has exited; the next one finds this shim
         client.sendall(b"ok")
     client.close()
     if terminal is not None:
-        outputs, stdin = {terminal: "stdout"}, terminal if spec.get("stdin") else None
+        outputs, stdin = {terminal: "stdout"}, terminal if spec.stdin else None
     log = Log(
         f"{directory}/log",
-        spec.get("log_bytes_max", LOG_BYTES_MAX),
-        spec.get("log_files_max", LOG_FILES_MAX),
-        spec.get("log_link", ""),
+        spec.log_bytes_max,
+        spec.log_files_max,
+        spec.log_link,
     )
     console = Console(log, outputs, stdin, listener, spec, terminal)
     del child_streams, shim_socket, child_socket
@@ -85,21 +83,15 @@ def lock_layers(layers: Sequence[str]) -> None:
         fcntl.flock(os.open(each, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
 
 
-def enter_user_namespace(spec: Spec) -> None:
-    """Become root of a rootless container's user namespace: the cluster's, or a new one."""
-    if spec.get("inside_userns"):
-        return
-    if spec.get("cluster_userns"):
-        namespaces.enter(spec["cluster_userns"])
-    elif spec["mode"] == "user":
+def enter_namespaces(spec: Spec) -> None:
+    """Become root of a rootless container's user namespace, and set the child's PID namespace."""
+    if spec.cluster_userns and not spec.inside_userns:
+        namespaces.enter(spec.cluster_userns)
+    elif spec.mode.is_rootless and not spec.inside_userns:
         users.enter_own()
-
-
-def enter_pid_namespace(spec: Spec) -> None:
-    """Set the child's PID namespace: a new one, the pod's, or that of a target container."""
-    if spec.get("target_pid") or spec.get("pidns"):
-        namespaces.enter(spec.get("pidns") or f"/proc/{spec['target_pid']}/ns/pid")
-    elif spec["mode"] != "plain" and not spec.get("host_pid"):
+    if spec.pidns:
+        namespaces.enter(spec.pidns)
+    elif spec.mode.has_namespaces and not spec.host_pid:
         namespaces.unshare(namespaces.PID)
 
 
@@ -121,11 +113,8 @@ def wait_for_exec(child: socket.socket) -> tuple[int | None, bytes]:
 
 def record_start(directory: str, pid: int, started: str, boot: str) -> None:
     """Write `state.json`."""
-    with open("/proc/self/stat") as file:
-        shim_socket = file.read().rpartition(")")[2].split()[19]
-    state = {"pid": pid, "shim": os.getpid(), "shim_started": shim_socket, "started_at": started}
-    state["boot"] = boot  # PIDs and start times may repeat after a reboot
-    write_json(f"{directory}/state.json", state)
+    state = Started(started, pid, os.getpid(), start_time(os.getpid()) or "", boot)
+    write_json(f"{directory}/state.json", state._asdict())
     with suppress(PermissionError), open("/proc/self/oom_score_adj", "w") as file:
         file.write(SHIM_OOM_SCORE_ADJ)
 
@@ -139,20 +128,16 @@ def sync(directory: str) -> None:
 
 def record_exit(directory: str, spec: Spec, code: int) -> None:
     """Write `exit.json`."""
-    exit_info = {
-        "code": code if code >= 0 else 128 - code,
-        "signal": max(0, -code),
-        "finished_at": now(),
-        "oom_killed": bool(spec.get("oom")) and oom_kills(spec["oom"]) > 0,
-    }
-    write_json(f"{directory}/exit.json", exit_info)
+    is_oom = bool(spec.oom) and oom_kills(spec.oom) > 0
+    exited = Exited(code if code >= 0 else 128 - code, now(), max(0, -code), is_oom)
+    write_json(f"{directory}/exit.json", exited._asdict())
 
 
 def kill_remaining(spec: Spec, pid: int) -> None:
     """Kill the processes that outlive a container's first one, if the kernel does not."""
-    if spec.get("cgroups"):
+    if spec.cgroups:
         pids = []
-        with suppress(OSError), open(spec["cgroups"][0]) as file:  # the cgroup may be gone
+        with suppress(OSError), open(spec.cgroups[0]) as file:  # the cgroup may be gone
             pids = [int(each) for each in file]
         for each in filter(None, pids):  # 0: a process in another PID namespace
             with suppress(ProcessLookupError):

@@ -2,7 +2,7 @@
 
 Each request arrives as a socket passed over standard input, carrying length-prefixed JSON; the
 response is sent on the same socket. Forked children are independent; the server exits with the
-agent.
+client.
 """
 
 import ctypes
@@ -14,10 +14,11 @@ import socket
 import struct
 import sys
 from contextlib import suppress
+from typing import Any
 
 from pybernetes.linux.libc import libc
 
-from ..spec import Spec, describe
+from ..spec import describe
 from . import host
 from .descriptors import receive
 from .enter import enter
@@ -30,11 +31,13 @@ DESCRIPTORS_MAX = 3
 
 
 def serve() -> int:
-    """Fork a child for each request, until the agent closes the control socket."""
+    """Fork a child for each request, until the client closes the control socket."""
     control = socket.socket(fileno=os.dup(0))
     os.chdir("/")
     if not host.can_isolate():
-        os.write(2, b"namespaces are not allowed here: pods can read all files of this user\n")
+        os.write(
+            2, b"namespaces are not allowed here: containers can read all files of this user\n"
+        )
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
     gc.disable()
     gc.collect()
@@ -54,12 +57,12 @@ def handle(client: socket.socket) -> int:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     os.setsid()
     null = os.open("/dev/null", os.O_RDWR)
-    for descriptor in (0, 1, 2):  # inherited from the server and its agent
+    for descriptor in (0, 1, 2):  # inherited from the server and its client
         os.dup2(null, descriptor)
     os.close(null)
     try:
         request, descriptors = read_request(client)
-    except EOFError:  # the agent has exited or cancelled the request
+    except EOFError:  # the client has exited or cancelled the request
         return 1
     name_process(request["verb"], request["directory"])
     try:
@@ -76,7 +79,7 @@ def handle(client: socket.socket) -> int:
             case "trace":
                 from .traced import tracer  # few hosts need it
 
-                client.sendall(b"ok" * tracer.is_allowed())
+                client.sendall(b"ok" if tracer.is_allowed() else b"")
                 return 0
             case "assemble":
                 from .traced import layers
@@ -85,14 +88,16 @@ def handle(client: socket.socket) -> int:
                 client.sendall(b"ok")
                 return 0
             case "enter":
-                return enter(request, descriptors, client)
+                return enter(
+                    request["directory"], request["argv"], descriptors, client, tty=request["tty"]
+                )
     except Exception as error:  # only the client can report it, even if it is a bug
         with suppress(OSError):  # it has disconnected
             client.sendall(describe(error).encode())
     return 1
 
 
-def read_request(client: socket.socket) -> tuple[Spec, list[int]]:
+def read_request(client: socket.socket) -> tuple[dict[str, Any], list[int]]:
     """Read a request and the descriptors sent with it. Raises EOFError if it is truncated."""
     head, descriptors = receive(client, LENGTH.size, DESCRIPTORS_MAX)
     (size,) = LENGTH.unpack(_read_rest(client, head, LENGTH.size))

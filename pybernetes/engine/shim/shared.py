@@ -1,4 +1,4 @@
-"""The pause process: PID 1 of a pod's shared PID namespace, which only reaps orphans."""
+"""Creates the user and PID namespaces that several containers share."""
 
 import os
 import signal
@@ -12,11 +12,11 @@ from ..spec import StartError
 
 NOBODY = 65535
 USERS = 1 << 16
-"""UIDs per pod, as in the kubelet."""
+"""The UIDs of a user namespace, as in the kubelet."""
 
 
 def create_users(directory: str, first: int, client: socket.socket) -> int:
-    """Create a pod's user namespace, mapped to the host UIDs from `first` on.
+    """Create a user namespace, mapped to the host UIDs from `first` on.
 
     It and its network and IPC namespaces are bind-mounted at `userns`, `netns` and `ipcns`. Sends
     `ok` to the client.
@@ -53,7 +53,7 @@ def create_users(directory: str, first: int, client: socket.socket) -> int:
 
 
 def pause(client: socket.socket) -> int:
-    """Fork the pause process, send its PID to the client, and wait for it to exit."""
+    """Fork PID 1 of a new namespace, which only reaps orphans; send its PID, and wait for it."""
     namespaces.unshare(namespaces.PID)
     pid = os.fork()
     if pid == 0:

@@ -9,9 +9,9 @@ import hashlib
 import os
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
@@ -276,21 +276,19 @@ class PodGroups:
                     self._hierarchy.make(f"{self._root}/{name}", values)
                 self._qos_values[name] = values
 
-    def add_container(self, pod_group: str, container: str, limits: Limits) -> dict[str, Any]:
+    def add_container(
+        self, pod_group: str, container: str, limits: Limits
+    ) -> tuple[list[str], str]:
         """Create the cgroup of a container that is about to start, replacing its previous one.
 
-        Return the cgroup files and limits for the shim's spec.
+        Return its `cgroup.procs` files, and the file that counts its OOM kills.
         """
         if self._hierarchy is None or not pod_group:
-            return {}
+            return [], ""
         group = f"{pod_group}/{container}"
         self._hierarchy.remove(group)
         self._hierarchy.make(group, self._fitted(container_values(limits, self._period_us)))
-        return {
-            "cgroups": self._hierarchy.procs_files(group),
-            "oom": self._hierarchy.oom_kill_file(group),
-            "limits": asdict(limits),
-        }
+        return self._hierarchy.procs_files(group), self._hierarchy.oom_kill_file(group)
 
     def resize(self, pod_group: str, container: str, limits: Limits) -> None:
         """Update the limits of a running container."""
@@ -337,7 +335,7 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
     if config.runtime == "fake":
         return PodGroups(size=size)
     try:
-        hierarchy = _scope() if config.node_ip.startswith("127.") else find(MOUNTS.read_text())
+        hierarchy = _scope() if config.is_rootless else find(MOUNTS.read_text())
         lock_fd = leftovers.hold(hierarchy, root)
         leftovers.clear(hierarchy)
     except (Unavailable, OSError) as error:

@@ -1,1 +1,1 @@
-"""The host's files and kernel: disks, mounts, directories and the agent's privileges."""
+"""The host's files and kernel: disks, processes, log links and private directories."""

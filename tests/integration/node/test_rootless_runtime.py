@@ -48,26 +48,21 @@ SWITCH_USER_SCRIPT = """
 import asyncio, json, pathlib, shutil, sys, tempfile
 from pybernetes.linux.pids import gone
 from pybernetes.engine.client import Engine
+from pybernetes.engine.spec import USER, Spec
 
 async def main(directory):
     layer, run = directory / "layers" / "only", directory / "run"
-    for each in (layer / "bin", layer / "etc", run / "scratch"):
+    for each in (layer / "bin", layer / "etc"):
         each.mkdir(parents=True)
     shutil.copy(shutil.which("busybox"), layer / "bin" / "busybox")
     for name in ("sh", "id", "su", "touch", "chown", "stat"):
         (layer / "bin" / name).symlink_to("busybox")
     (layer / "etc" / "passwd").write_text("root:x:0:0::/:/bin/sh\\nweb:x:101:101::/:/bin/sh\\n")
     script = "id -u; touch /new; chown 101:101 /new; stat -c %u:%g /new; su web -c 'id -u'"
-    spec = {
-        "mode": "user", "argv": ["sh", "-c", script], "env": {"PATH": "/bin"}, "working_dir": "/",
-        "hostname": "web", "files": {}, "mounts": [], "layers": [str(layer)],
-        "scratch": str(run / "scratch"), "scratch_bytes": 1 << 24,
-        "uid": None, "gid": None, "groups": None,
-    }
-    (run / "spec.json").write_text(json.dumps(spec))
+    spec = Spec(USER, argv=["sh", "-c", script], env={"PATH": "/bin"}, layers=[str(layer)])
     server = Engine(directory)
-    assert await server.run(run) == "ok"
-    await gone(json.loads((run / "state.json").read_text())["shim"])
+    await server.start(container := await server.create(run, spec))
+    await gone(container.started().shim)
     await server.close()
     print((run / "log").read_text())
 

@@ -199,7 +199,7 @@ def test_memory_volumes_outlive_the_agent_and_pods_restart_with_the_network(
     user.up()
     pyb.settle()
     files = PodFiles(user.spec.data_dir / "nodes/node-1/pods" / pyb.get(Pod, "kept").metadata.uid)
-    os.kill(files.runs("main")[0].state()["pid"], signal.SIGKILL)
+    os.kill(files.runs("main")[0].started().pid, signal.SIGKILL)
     wait_for_run(1)
     until(runs, ["a", "a", "b", "b"])
     os.kill(run_dir.running_pids(user.spec.run)["network"], signal.SIGKILL)

@@ -1,7 +1,5 @@
 """A shim on image layers: the overlay root filesystem and user lookup in the image."""
 
-import asyncio
-import json
 import os
 import shutil
 from collections.abc import AsyncIterator
@@ -9,7 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.client import RUN, SERVE, Engine, kill_run, shims
+from pybernetes.engine import client
+from pybernetes.engine.client import RUN, SERVE, Engine, shims
+from pybernetes.engine.core.manifests import LAYERS_MAX
+from pybernetes.engine.spec import ROOT, Spec, StartError
 from pybernetes.linux.pids import gone
 
 BUSYBOX = shutil.which("busybox")
@@ -51,34 +52,20 @@ async def server(tmp_path: Path) -> AsyncIterator[Engine]:
     await shim_server.close()
 
 
-def write_spec(directory: Path, layers: list[str], **more: object) -> None:
-    """Write the shim's spec.json."""
-    (directory / "scratch").mkdir(parents=True)
-    spec = {
-        "mode": "root",
-        "argv": ["sh", "-c", PRINT_IDENTITY],
-        "env": {"PATH": "/bin"},
-        "working_dir": "/srv/www",
-        "hostname": "web",
-        "scratch": str(directory / "scratch"),
-        "files": {"/etc/hosts": "127.0.0.1 localhost\n"},
-        "mounts": [],
-        "layers": layers,
-        **dict.fromkeys(("uid", "gid", "groups")),
-        **more,
-    }
-    (directory / "spec.json").write_text(json.dumps(spec))
+def spec_of(layers: list[str]) -> Spec:
+    argv, files = ["sh", "-c", PRINT_IDENTITY], {"/etc/hosts": "127.0.0.1 localhost\n"}
+    return Spec(
+        ROOT, argv=argv, env={"PATH": "/bin"}, working_dir="/srv/www", files=files, layers=layers
+    )
 
 
-async def run(
-    server: Engine, directory: Path, layers: list[str], **more: object
-) -> tuple[list[str], dict[str, object]]:
+async def run(server: Engine, directory: Path, layers: list[str], **more: object):
     """Run a container to completion and return its log lines and exit status."""
-    write_spec(directory, layers, **more)
-    assert await server.run(directory) == "ok"
-    await gone(json.loads((directory / "state.json").read_text())["shim"])
-    lines = [line.split(" ", 3)[3] for line in (directory / "log").read_text().splitlines()]
-    return lines, json.loads((directory / "exit.json").read_text())
+    container = await server.create(directory, spec_of(layers)._replace(**more))
+    await server.start(container)
+    await gone(container.started().shim)
+    lines = [line.split(" ", 3)[3] for line in container.log.read_text().splitlines()]
+    return lines, container.exited()
 
 
 async def test_layers_form_one_root_and_users_are_resolved_in_the_image(
@@ -98,17 +85,24 @@ async def test_layers_form_one_root_and_users_are_resolved_in_the_image(
     assert (tmp_path / "outside").read_text() == "the node's own\n"
 
 
+async def test_an_image_may_have_127_layers_with_long_names(tmp_path, server, layers) -> None:
+    above = [tmp_path / "layers" / f"{n:024x}-owners-65535-65535" for n in range(LAYERS_MAX - 2)]
+    for each in above:
+        each.mkdir()
+        (each / each.name).touch()
+    argv = ["sh", "-c", "set -- /*-owners-*; echo $#; cat /etc/motd"]
+    lines, _ = await run(server, tmp_path / "a,b:c", [*map(str, above), *layers], argv=argv)
+    assert lines == [str(len(above)), "welcome"]
+
+
 async def test_container_stuck_in_startup_is_killed_with_its_shim(
-    tmp_path: Path, server: Engine, layers: list[str]
+    tmp_path, server, layers, monkeypatch
 ) -> None:
+    monkeypatch.setattr(client, "START_TIMEOUT_S", 0.5)
     os.mkfifo(tmp_path / "blocks")
-    write_spec(tmp_path / "0", layers, netns=str(tmp_path / "blocks"))
-    with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0.5):
-            await server.run(tmp_path / "0")
-    assert list(shims(tmp_path, RUN))
-    await kill_run(tmp_path / "0")
-    assert list(shims(tmp_path, RUN)) == []
+    with pytest.raises(StartError, match="did not start in time"):
+        await run(server, tmp_path / "0", layers, netns=str(tmp_path / "blocks"))
+    assert (list(shims(tmp_path, RUN)), (tmp_path / "0").exists()) == ([], False)
 
 
 async def test_shim_server_executable_is_on_a_read_only_mount(
@@ -129,4 +123,4 @@ async def test_container_joins_its_cgroups_and_oom_kills_are_reported(
         server, tmp_path / "0", layers, cgroups=[str(procs)], oom=str(events)
     )
     assert procs.read_text() == "0"
-    assert exit_status["oom_killed"] is True
+    assert exit_status.oom_killed is True

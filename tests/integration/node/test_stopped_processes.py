@@ -20,14 +20,13 @@ WRITERS = ("thread-1", "thread-2", "spawned", "daemon")
 PROGRAM = """
 import ctypes, os, subprocess, sys, threading, time
 from pybernetes.engine.shim.traced import tracer
+from pybernetes.engine.spec import TRACED, Spec
 
 os.chdir(top := sys.argv[1])
 tracer.prctl.adopt_orphans()  # as a container's PID 1 is
 if sys.argv[2] == "traced":
     os.mkdir("scratch")
-    unset = ("etc", "shm", "working_dir", "read_only_root", "pod_ip", "high_ports")
-    spec = {"scratch": top + "/scratch", "ports": top, "mounts": [], "files": {}, "hostname": "a"}
-    tracer.enter(spec | dict.fromkeys(unset), os.getpid())
+    tracer.enter(Spec(TRACED, scratch=top + "/scratch", ports=top), os.getpid())
 
 def append(name):
     file = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_APPEND)

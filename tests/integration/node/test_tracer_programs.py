@@ -17,7 +17,7 @@ from tests.support.local_cluster import run
 DRIVER = f"""
 import ctypes, json, os, pathlib, shutil, signal, socket, struct, subprocess, sys, threading
 from {tracer.__package__} import tracer
-tracer.enter(json.loads(sys.argv[1]), int(sys.argv[3]) or os.getpid())
+tracer.enter(tracer.Spec.parse(json.loads(sys.argv[1])), int(sys.argv[3]) or os.getpid())
 os.chdir("/")
 exec(sys.argv[2], globals())
 """
@@ -35,9 +35,7 @@ class Container:
         shared = filter(os.path.exists, ("/usr", "/bin", "/lib", "/lib64"))
         self.mounts = [{"source": x, "target": x, "read_only": True} for x in shared]
         self._spec = {
-            **dict.fromkeys(
-                ("etc", "shm", "working_dir", "read_only_root", "pod_ip", "high_ports")
-            ),
+            "mode": "traced",
             **{"scratch": str(scratch), "layers": [f"{directory}/layer"], "mounts": self.mounts},
             **{"files": {}, "ports": f"{directory}/ports", "hostname": "web"},
         }

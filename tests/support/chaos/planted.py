@@ -72,7 +72,8 @@ async def start_twice(start: Function, self: Any, uid: str, run: Any) -> None:
     await start(self, uid, run)
     if "members-" in str(run.spec()):
         pod = PodFiles(run.path.parents[2])
-        await start(self, uid, pod.new_run("witness", int(run.path.name) + 1, run.spec()))
+        path = pod.run("witness", int(run.path.name) + 1).path
+        await start(self, uid, await self._engine.create(path, run.spec()))
 
 
 @bug("I6", "services.apiserver.servicers.objects:ObjectsServicer.Delete")

@@ -86,7 +86,7 @@ def _peer_credentials(thread: Thread) -> Action:
 
 
 def uname(hostname: bytes, thread: Thread) -> Action:
-    """Report the pod's hostname."""
+    """Report the container's hostname."""
 
     def rename(result: int) -> int:
         if result == 0:

@@ -9,7 +9,6 @@ import re
 from collections.abc import Mapping
 
 from ...spec import Spec
-from ..root import in_order
 from .layers import SharedFiles, link
 from .thread import failure
 
@@ -25,7 +24,7 @@ class Root:
     """The root directory and the mounts. Creating it creates the missing mount points."""
 
     def __init__(self, spec: Spec, container_pid: int) -> None:
-        scratch = os.fsencode(os.path.realpath(spec["scratch"]))
+        scratch = os.fsencode(os.path.realpath(spec.scratch))
         self.programs = scratch + b"/programs"
         """The directory with the copies that `programs.py` makes."""
         self.shared = SharedFiles(scratch)
@@ -34,33 +33,31 @@ class Root:
         self._targets = {self.programs: b"", b"": b""}
         self._read_only: dict[bytes, bool] = {}
         self._spare = scratch + b"/mount-points"
-        self._add(b"", scratch + b"/root" if spec.get("layers") else b"")
+        self._add(b"", scratch + b"/root" if spec.layers else b"")
         for name in ("/dev", "/proc", "/sys"):
             self._make(name, is_directory=True)
         for shared in SHARED:
             self._add(shared, shared)
-        if spec.get("layers"):
-            os.makedirs(
-                shm := spec["shm"] or f"{os.path.dirname(spec['ports'])}/shm", exist_ok=True
-            )
+        if spec.layers:
+            os.makedirs(shm := spec.shm or f"{os.path.dirname(spec.ports)}/shm", exist_ok=True)
             self._mount("/dev/shm", shm)
-        files = {path: f"{spec['scratch']}/{os.path.basename(path)}" for path in spec["files"]}
-        for path, source in (files | (spec["etc"] or {})).items():
+        files = {path: f"{spec.scratch}/{os.path.basename(path)}" for path in spec.files}
+        for path, source in {**files, **spec.etc}.items():
             if not os.path.exists(source):
                 with open(source, "w") as file:
-                    file.write(spec["files"][path])
+                    file.write(spec.files[path])
             self._mount(path, source)
-        for index, each in enumerate(in_order(spec["mounts"])):
-            source, kept = each["source"], f"{spec['scratch']}/mount-{index}"
+        for index, each in enumerate(spec.mounts_in_order()):
+            source, kept = each.source, f"{spec.scratch}/mount-{index}"
             if "/.." in source and os.path.isfile(source) and not os.path.exists(kept):
                 link(source, kept, {})  # a subPath of a ConfigMap, which its next update removes
             source = kept if os.path.exists(kept) else source
-            self._mount(each["target"], source, read_only=each["read_only"])
-        for path in spec.get("volumes") or ():  # declared by the image; their contents are kept
+            self._mount(each.target, source, read_only=each.read_only)
+        for path in spec.volumes:  # declared by the image; their contents are kept
             directory = self._make(path, is_directory=True)
             self._read_only.setdefault(directory, False)
-        self._make(spec["working_dir"] or "/", is_directory=True)
-        self._read_only[b""] = bool(spec["read_only_root"])
+        self._make(spec.working_dir or "/", is_directory=True)
+        self._read_only[b""] = spec.read_only_root
 
     def _add(self, target: bytes, source: bytes, *, read_only: bool = False) -> None:
         self._mounts[target], self._targets[source] = source, target

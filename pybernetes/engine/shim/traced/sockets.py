@@ -1,8 +1,8 @@
-"""Handles bind, connect and sendto, so that each pod has its own ports on the host's network.
+"""Handles bind, connect and sendto, so that containers have their own ports on the host's network.
 
-A server for all addresses gets the pod's IP, and a server for localhost gets a second address in
-127/8. A symlink in the pod's `ports` directory records which, for all its containers: there, that
-port of localhost leads to this address. Every other port of localhost is the host's.
+A server for all addresses gets the spec's `ip`, and a server for localhost gets a second address in
+127/8. A symlink in the directory `ports` records which, for all containers with that IP: there,
+that port of localhost leads to this address. Every other port of localhost is the host's.
 """
 
 import errno
@@ -27,30 +27,30 @@ LOCALHOST = (b"\x7f\0\0\1", bytes(15) + b"\1", MAPPED + b"\x7f\0\0\1")
 HIGH_PORT_OFFSET, PRIVILEGED_PORTS = 64_000, range(1, 1024)
 """See `pybernetes.linux.high_ports`."""
 LOCALHOST_OFFSET = 160
-"""Subtracted from the second byte of a pod's IP, which gives a range that no cluster chooses."""
+"""Subtracted from the second byte of the IP, which gives a range that no cluster chooses."""
 
 
 class Sockets:
-    """The addresses of one pod."""
+    """The addresses of the containers with one IP."""
 
     def __init__(self, root: Root, spec: Spec) -> None:
         self._root = root
-        self._ports: str = spec["ports"]
-        self._offset = HIGH_PORT_OFFSET if spec["high_ports"] else 0
-        self._is_own = bool(spec["pod_ip"])
-        self._ip = inet_aton(spec["pod_ip"] or "127.0.0.1")
+        self._ports = spec.ports
+        self._offset = HIGH_PORT_OFFSET if spec.high_ports else 0
+        self._is_own = bool(spec.ip)
+        self._ip = inet_aton(spec.ip or "127.0.0.1")
         self._localhost = bytes([127, (self._ip[1] - LOCALHOST_OFFSET) % 256, *self._ip[2:]])
         self._names: dict[int, bytes] = {}
         """The address that the container gave to each Unix socket, by its inode."""
 
     def bind(self, thread: Thread) -> Action:
-        """Return the call that binds an address of the pod."""
+        """Return the call that binds an address of the container."""
         family, port, address = _read(thread, 1)
         if family == AF_UNIX:
             if action := self._unix(thread, 1, address, follow=False):
                 self._names[_inode(thread)] = address[:2] + address[2:].partition(b"\0")[0] + b"\0"
             return action
-        if not self._is_for_pod(family, port, address):
+        if not self._is_for_container(family, port, address):
             return self._rewrite(1, address, address)
         ip = self._ip if address[HOSTS[family]] in ANY else self._localhost
         # An IPv6-only socket cannot have an IPv4 address. Some port will do: no client needs it.
@@ -75,7 +75,7 @@ class Sockets:
         family, port, address = _read(thread, index)
         if family == AF_UNIX:
             return self._unix(thread, index, address, follow=True)
-        if self._is_for_pod(family, port, address):
+        if self._is_for_container(family, port, address):
             with suppress(FileNotFoundError):
                 ip = inet_aton(os.readlink(f"{self._ports}/{port}"))
                 return self._rewrite(index, address, _with_ip(family, address, ip))
@@ -111,7 +111,7 @@ class Sockets:
         address = _shifted(address, self._offset)
         return None if address == given else Rewrite({index: address})
 
-    def _is_for_pod(self, family: int, port: int, address: bytes) -> bool:
+    def _is_for_container(self, family: int, port: int, address: bytes) -> bool:
         is_inet = self._is_own and port != 0 and family in HOSTS
         return is_inet and address[HOSTS[family]] in (*ANY, *LOCALHOST)
 
@@ -144,7 +144,7 @@ def _read(thread: Thread, index: int) -> tuple[int, int, bytes]:
 
 
 def _shifted(address: bytes, offset: int) -> bytes:
-    """Move a privileged port of a pod or a Service up, or with a negative offset back."""
+    """Move a privileged port of the cluster up, or with a negative offset back."""
     place, port = (
         HOSTS.get(int.from_bytes(address[:2], sys.byteorder)),
         int.from_bytes(address[2:4]),

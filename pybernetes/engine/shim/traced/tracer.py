@@ -70,14 +70,14 @@ def enter(spec: Spec, container_pid: int) -> None:
         "connect": partial(sockets.connect, 1),
         "getsockname": sockets.getsockname,
         "sendto": partial(sockets.connect, 4),
-        "uname": partial(ids.uname, spec["hostname"].encode()),
+        "uname": partial(ids.uname, spec.hostname.encode()),
         "kill": partial(ids.kill, container_pid),
     }
-    if spec["high_ports"]:  # only then, because some programs read all their data this way
+    if spec.high_ports:  # only then, because some programs read all their data this way
         handlers["recvfrom"] = partial(sockets.receive, False)
         handlers["recvmsg"] = partial(sockets.receive, True)
     # The tracer and its tracees may inspect each other only with the same capabilities.
-    capabilities.keep_now(spec.get("capabilities", ()))
+    capabilities.keep_now(spec.capabilities or ())
     numbered = {CPU.numbers[x]: handlers[x] for x in handlers.keys() & CPU.numbers}
     _become_tracee(numbered, None if container_pid == os.getpid() else container_pid)
     sys.meta_path.clear()  # from here on an import would run the image's code

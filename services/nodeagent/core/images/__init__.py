@@ -1,1 +1,1 @@
-"""Image references, manifests and garbage collection. Pure."""
+"""When a node uses, may use and removes images. Pure."""

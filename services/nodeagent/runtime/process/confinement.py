@@ -1,4 +1,4 @@
-"""Translates a container's security context into fields of its shim's `spec.json`."""
+"""Translates a container's security context for the engine."""
 
 import json
 from dataclasses import fields
@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pybernetes.engine.seccomp import compiled, runtime_default
+from pybernetes.engine.spec import Spec
 
 from ...config import Config
 from ...core.pods.capabilities import numbers
@@ -18,13 +19,11 @@ ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
 """The default profiles that other engines load; this runtime ships none."""
 
 
-def confinement(
-    node: Config, sandbox: dict[str, Any], config: ContainerConfig, image_user: str = ""
-) -> dict[str, Any]:
-    """Return the security fields of the shim's spec. Raises StartError if not allowed."""
+def confined(spec: Spec, node: Config, sandbox: dict[str, Any], config: ContainerConfig) -> Spec:
+    """Add the security context to a spec. Raises StartError if it is not allowed."""
     security = config.security
     field_names = {each.name for each in fields(SandboxConfig)} & sandbox.keys()
-    refuse_root(SandboxConfig(**{name: sandbox[name] for name in field_names}), config, image_user)
+    refuse_root(SandboxConfig(**{name: sandbox[name] for name in field_names}), config, spec.user)
     refuse_apparmor(config)
     text = seccomp_text(node, security.seccomp)
     granted = granted_capabilities(config)
@@ -34,15 +33,15 @@ def confinement(
         seccomp = "" if security.seccomp == UNCONFINED else compiled(text, granted)
     except ValueError as error:
         raise StartError("CreateContainerError", str(error)) from error
-    return {
-        "privileged": security.privileged,
-        **({} if security.privileged else {"capabilities": numbers(granted)}),
-        "no_new_privileges": security.no_new_privileges,
-        "read_only_root": security.read_only_root,
-        "masked_proc": security.masked_proc,
-        "seccomp": seccomp,
-        "apparmor": _apparmor(security.apparmor),
-    }
+    return spec._replace(
+        privileged=security.privileged,
+        capabilities=None if security.privileged else numbers(granted),
+        no_new_privileges=security.no_new_privileges,
+        read_only_root=security.read_only_root,
+        masked_proc=security.masked_proc,
+        seccomp=seccomp,
+        apparmor=_apparmor(security.apparmor),
+    )
 
 
 def _apparmor(profile: str) -> str:

@@ -5,17 +5,18 @@
 - `pods/UID/shm/`: the /dev/shm that its containers share
 - `pods/UID/ports/`: the addresses that its traced containers have bound
 - `pods/UID/volume-layers/`: an empty file for each layer of its image volumes
-- `pods/UID/containers/NAME/ATTEMPT/`: spec.json, state.json, exit.json, log, scratch/
+- `pods/UID/containers/NAME/ATTEMPT/`: a run, which is one of the engine's containers
 """
 
 import os
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from pybernetes.engine.container import Container, is_of_this_boot, read_record, write_record
+from pybernetes.engine.container import Container, read_record, write_record
+from pybernetes.engine.spec import Spec
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
@@ -86,7 +87,7 @@ class PodFiles:
         After a reboot, its namespaces are gone and only the files remain.
         """
         content = read_record(self.path / "sandbox.json")
-        if not content or not is_of_this_boot(content):
+        if not content or not _is_of_this_boot(content):
             return None
         mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
         if not all(os.path.ismount(path) for path in mount_points if path):
@@ -99,7 +100,7 @@ class PodFiles:
     def pause_pids(self) -> tuple[int, ...]:
         """Return the PIDs of a running pause process's shim, and of that process."""
         content = read_record(self.path / "sandbox.json") or {}
-        pause = content.get("pause") if is_of_this_boot(content) else None
+        pause = content.get("pause") if _is_of_this_boot(content) else None
         is_running = pause and start_time(pause["shim"]) == pause["shim_started"]
         return (pause["shim"], pause["first"]) if pause and is_running else ()
 
@@ -133,12 +134,9 @@ class PodFiles:
         kept = [each for each in runs[-KEPT_RUNS + 1 :] if each.path.name != str(attempt)]
         return [each for each in runs if each not in kept]
 
-    def new_run(self, name: str, attempt: int, spec: dict[str, Any]) -> Container:
-        """Create the directory of a run."""
-        path = self.path / "containers" / name / str(attempt)
-        (path / "scratch").mkdir(parents=True)
-        write_record(path / "spec.json", {**spec, "scratch": str(path / "scratch")})
-        return Container(path)
+    def run(self, name: str, attempt: int) -> Container:
+        """Return a run of a container, whether or not it exists."""
+        return Container(self.path / "containers" / name / str(attempt))
 
     def all_runs(self) -> Iterator[Container]:
         """Yield every run of every container."""
@@ -177,48 +175,45 @@ def _names(directory: Path) -> list[str]:
         return []
 
 
-def _microseconds(stamp: str) -> str:
-    """Truncate a timestamp to the microsecond precision of datetime."""
-    return stamp[:26] + "+00:00"
+def _is_of_this_boot(record: Mapping[str, Any]) -> bool:
+    return bool(record.get("boot", boot_id()) == boot_id())  # older releases did not record it
 
 
 def _observed(run: Container) -> ContainerRun | None:
     """Return the observed run; None if it never started or is being removed."""
-    state, spec = run.state(), read_record(run.path / "spec.json")
-    if state is None or spec is None:
+    labels, is_running = run.spec().labels, run.running() is not None
+    if (state := run.started()) is None or not (run.path / "spec.json").exists():
         return None
-    alive = run.is_running()
-    exit_info = read_record(run.path / "exit.json")
-    started_at = datetime.fromisoformat(_microseconds(state["started_at"]))
-    name, attempt = run.path.parent.name, int(run.path.name)
-    uid = run.path.parents[2].name
-    image = spec.get("image", "")
-    finished_at, code, reason = None, 0, ""
-    if not alive:
-        code = exit_info["code"] if exit_info else UNKNOWN_CODE
-        reason = ("Error" if code else "Completed") if exit_info else UNKNOWN
-        reason = "OOMKilled" if exit_info and exit_info.get("oom_killed") else reason
-        reason = START_ERROR if exit_info and "start_error" in exit_info else reason
-        stamp = _microseconds(exit_info["finished_at"]) if exit_info else None
-        finished_at = datetime.fromisoformat(stamp) if stamp else started_at
-    return ContainerRun(
+    uid, _, name, attempt = run.path.parts[-4:]
+    image = labels.get("image", "")
+    observed = ContainerRun(
         name=name,
-        attempt=attempt,
+        attempt=int(attempt),
         id=f"process://{uid}/{name}/{attempt}",
-        image=spec.get("image_name", image),
+        image=labels.get("image_name", image),
         spec_image=image,
-        image_id=spec.get("image_id", image),
-        phase=Phase.RUNNING if alive else Phase.EXITED,
-        started_at=started_at,
-        finished_at=finished_at,
-        exit_code=code,
-        reason=reason,
-        message=exit_info.get("start_error", "") if exit_info else "",
-        limits=Limits(**spec["limits"]) if "limits" in spec else None,
-        pid=state["pid"] if alive else 0,
+        image_id=labels.get("image_id", image),
+        phase=Phase.RUNNING if is_running else Phase.EXITED,
+        started_at=datetime.fromisoformat(state.started_at),
+        limits=Limits(**labels["limits"]) if "limits" in labels else None,
+        pid=state.pid if is_running else 0,
+    )
+    if is_running:
+        return observed
+    if (exited := run.exited()) is None:
+        return replace(
+            observed, finished_at=observed.started_at, exit_code=UNKNOWN_CODE, reason=UNKNOWN
+        )
+    reason = "OOMKilled" if exited.oom_killed else "Error" if exited.code else "Completed"
+    return replace(
+        observed,
+        finished_at=datetime.fromisoformat(exited.finished_at),
+        exit_code=exited.code,
+        reason=START_ERROR if exited.start_error else reason,
+        message=exited.start_error,
     )
 
 
-def record_limits(run: Container, limits: Limits) -> None:
-    """Record the limits after a resize."""
-    write_record(run.path / "spec.json", {**run.spec(), "limits": asdict(limits)})
+def with_limits(spec: Spec, limits: Limits) -> Spec:
+    """Return a spec that records the limits of its cgroup."""
+    return spec._replace(labels={**spec.labels, "limits": asdict(limits)})

@@ -1,9 +1,9 @@
-"""Which host files a container without an image sees: fields of its `spec.json`.
+"""Which host files a container without an image sees.
 
 Home and temporary directories are replaced by empty ones. Of their contents the container gets the
 projects that it needs: those of the agent's own Python, PATH and working directory, and those
 that its command, environment or working directory name. Data directories and credentials are
-masked wherever they are. The shim does the mounting (`shim/host.py`).
+masked wherever they are. The engine does the mounting.
 """
 
 import os
@@ -18,6 +18,8 @@ from functools import lru_cache
 from itertools import islice
 from pathlib import Path
 from typing import Final
+
+from pybernetes.engine.spec import Spec
 
 from ...boundaries import raise_if_exhausted
 from ...config import Config
@@ -47,26 +49,26 @@ NAMED_MAX: Final = 256
 AGENT_ROOTS_S: Final = 5.0
 
 
-def host_view(node: Config, config: ContainerConfig, mode: str, path: str) -> dict[str, object]:
-    """Return the hidden, shared and masked paths; `path` is the container's PATH."""
+def on_host(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
+    """Add the hidden, shared and masked paths to a spec."""
     is_privileged = config.security.privileged
-    if mode == "plain":
-        return {"masked": [] if is_privileged else _outermost(_masked(node))}
+    if not spec.mode.has_namespaces:
+        return spec if is_privileged else spec._replace(masked=_outermost(_masked(node)))
     hidden = [*TEMPORARY, RUN, *(() if is_privileged else (HOMES, ROOT_HOME, *_own_homes()))]
     masked = [node.data_dir.resolve()] if is_privileged else _masked(node)
     roots = set(_agent_roots(tuple(hidden), time.monotonic() // AGENT_ROOTS_S))
-    for each in _named_paths(config, path):
+    for each in _named_paths(config, spec.env["PATH"]):
         roots.update(_roots(each, hidden, is_trusted=False))
-    if mode == "root" and not is_privileged:
+    if public_only := spec.mode.is_host_root and not is_privileged:
         roots = set(filter(_is_public, roots))
     else:  # file modes protect nothing here
         masked += [each for root in roots for each in _children(root) if is_private(each)]
-    return {
-        "hidden": sorted({str(each) for each in hidden}),
-        "shared": _outermost(each for each in roots if not _is_below(each, masked)),
-        "masked": _outermost(masked),
-        "public_only": mode == "root" and not is_privileged,
-    }
+    return spec._replace(
+        hidden=sorted({str(each) for each in hidden}),
+        shared=_outermost(each for each in roots if not _is_below(each, masked)),
+        masked=_outermost(masked),
+        public_only=public_only,
+    )
 
 
 def _masked(node: Config) -> list[Path]:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from threading import Lock, Thread, Timer
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from pybernetes.engine.core.configuration import STANDARD_PATH, anonymous_volumes, arguments
@@ -18,6 +18,7 @@ from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import Reference
 from pybernetes.engine.images.store import DamagedImage, Store, StoredImage
+from pybernetes.engine.spec import Spec
 from pybernetes.logs import get_logger
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
@@ -51,32 +52,24 @@ class ImageRoot:
     layers: tuple[Path, ...]
     """The layer directories, topmost first."""
 
-    @property
-    def user(self) -> str:
-        """The user in the image config."""
-        return self.image.configuration.user
-
-    def spec(self, config: ContainerConfig, hostname: str) -> dict[str, Any]:
-        """Return the image's part of the shim's spec. Raises StartError."""
+    def apply(self, spec: Spec, config: ContainerConfig) -> Spec:
+        """Return a spec that runs on this image. Raises StartError."""
         image_config = self.image.configuration
         argv = arguments(image_config, config.command, config.args)
         if not argv:
             text = f"no command specified: neither container {config.name} nor its image has one"
             raise StartError("CreateContainerError", text)
-        terminal = {"TERM": "xterm"} if config.tty else {}
-        defaults = {"PATH": STANDARD_PATH, "HOSTNAME": hostname, **terminal}
-        digest = self.image.digest
-        return {
-            "image_name": str(self.name),
-            "image_id": f"{self.name.name}@{digest}" if digest else self.image.id,
-            "layers": [str(each) for each in self.layers],
-            "volumes": anonymous_volumes(image_config, [each.target for each in config.mounts]),
-            "argv": argv,
-            "env": {**defaults, **image_config.env, **config.env},
-            "working_dir": config.working_dir or image_config.working_dir,
-            "user": self.user,
-            "stop_signal": config.stop_signal or image_config.stop_signal,
-        }
+        image_id = f"{self.name.name}@{self.image.digest}" if self.image.digest else self.image.id
+        return spec._replace(
+            labels={**spec.labels, "image_name": str(self.name), "image_id": image_id},
+            layers=[str(each) for each in self.layers],
+            volumes=anonymous_volumes(image_config, [each.target for each in config.mounts]),
+            argv=argv,
+            env={"PATH": STANDARD_PATH, **spec.env, **image_config.env, **config.env},
+            working_dir=config.working_dir or image_config.working_dir,
+            user=image_config.user,
+            stop_signal=config.stop_signal or image_config.stop_signal,
+        )
 
 
 class LocalImages:

@@ -1,46 +1,50 @@
-"""The isolation that a container gets on a rootless node, or in an in-process cluster."""
+"""Chooses a container's mode: the isolation that it gets from the engine."""
 
 import os
 from typing import Final
 
 from pybernetes.engine.host.privileges import can_switch_users, is_host_root, is_root
+from pybernetes.engine.spec import PLAIN, ROOT, TRACED, USER, Mode
 from pybernetes.machinery.host_restrictions import Restriction, format_needs_root, format_waiting
 
+from ...config import Config
 from ..protocol import BoundMount, ContainerConfig, StartError
 
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
-def rootless_mode(
-    config: ContainerConfig, restriction: Restriction | None, *, has_own_root: bool, can_trace: bool
-) -> str:
-    """Return the isolation mode: `plain` if no namespaces are needed, else `root` or `user`.
-
-    Where namespaces are needed but forbidden, it is `traced` if the host allows that.
+def mode_of(
+    node: Config,
+    config: ContainerConfig,
+    restriction: Restriction | None,
+    *,
+    has_own_root: bool,
+    can_trace: bool,
+) -> Mode:
+    """Return a container's mode; on a rootless node, the least that gives it what it needs.
 
     Differs: a `plain` container gets no service account token. Raises StartError for a container
     that needs more than this agent is allowed to do.
     """
+    if not node.is_rootless:
+        return ROOT
     if config.security.privileged and not is_root():
         raise StartError("CreateContainerError", format_needs_root("privileged"))
-    is_other_user = config.user not in (None, os.getuid()) or config.group not in (
-        None,
-        os.getgid(),
-    )
+    is_own_user = config.user in (None, os.getuid()) and config.group in (None, os.getgid())
     features = {
         "images": has_own_root,
         "volumes": not all(map(is_dispensable, config.mounts)),
         "readOnlyRootFilesystem": config.security.read_only_root,
         "devices": bool(config.devices),
-        "runAsUser": is_other_user and not (restriction and can_switch_users()),
+        "runAsUser": not (is_own_user or (restriction and can_switch_users())),
     }
     feature = next((name for name, is_needed in features.items() if is_needed), None)
     if feature is None:
-        return "plain"
+        return PLAIN
     if can_trace and not config.devices:
-        return "traced"
+        return TRACED
     refuse("devices" if can_trace else feature, restriction)
-    return "root" if is_host_root() else "user"
+    return ROOT if is_host_root() else USER
 
 
 def refuse(feature: str, restriction: Restriction | None) -> None:

@@ -37,7 +37,7 @@ def within(address: str, cidr: str) -> IPv4Interface:
     return IPv4Interface((address, IPv4Network(cidr).prefixlen))
 
 
-def ensure_bridge(name: str, node: IPv4Interface) -> None:
+def ensure_bridge(name: str, node: IPv4Interface, *, is_on_host: bool = True) -> None:
     """Create the bridge if it is missing, and add a node's address to it."""
     with Netlink() as links:
         index = links.index(name)
@@ -59,8 +59,7 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
     with suppress(OSError):  # without IPv6 there is no such file
         # otherwise a pod could advertise itself as the host's IPv6 router
         Path(f"/proc/sys/net/ipv6/conf/{name}/accept_ra").write_text("0")
-    is_on_host = not node.ip.is_loopback  # no engine filters in a rootless cluster's namespace
-    if is_on_host and BRIDGE_FILTER.exists():
+    if is_on_host and BRIDGE_FILTER.exists():  # no engine filters in a rootless cluster's network
         _allow_forwarding(name)
 
 

@@ -66,7 +66,7 @@ def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:
     with Netlink() as links:
         network.route_loopback_addresses(links)
         links.own_network(services)
-    network.ensure_bridge(bridge, node)
+    network.ensure_bridge(bridge, node, is_on_host=False)
 
 
 def serve(listener: socket.socket, bridge: str) -> NoReturn:
@@ -107,7 +107,7 @@ def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
 def _change_links(request: dict[str, Any], bridge: str) -> None:
     match request:
         case {"verb": "add_node", "address": address}:
-            network.ensure_bridge(bridge, IPv4Interface(address))
+            network.ensure_bridge(bridge, IPv4Interface(address), is_on_host=False)
         case {"verb": "remove_node", "address": address}:
             network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:

@@ -12,12 +12,13 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
 
+from pybernetes.engine import spec as engine
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.host import folders, user_namespace, volume_owners
 from pybernetes.engine.images.store import Store, has_owners
 from pybernetes.engine.shim import identity
+from pybernetes.engine.spec import Spec
 from pybernetes.linux.users import Ids
 from pybernetes.uninterrupted import in_thread
 
@@ -38,16 +39,14 @@ def can_use_real_ids(mounts: Sequence[BoundMount]) -> bool:
     return not any(each.st_uid == 0 and not each.st_mode & stat.S_IWOTH for each in on_host)
 
 
-async def adapt(
-    spec: dict[str, Any], mounts: Sequence[BoundMount], store: Store, locks: ExitStack
-) -> None:
+async def adapted(spec: Spec, mounts: Sequence[BoundMount], store: Store, locks: ExitStack) -> Spec:
     """Convert the PVs that do not match, and replace such an image's layers with copies.
 
     The copies stay locked until `locks` is closed. Raises StartError.
     """
-    is_root = spec["mode"] == "root"
-    is_real = is_root or (spec["real_ids"] and user_namespace.has_subordinate_ids())
-    layers = [Path(each) for each in spec.get("layers", ())]
+    is_root = spec.mode.is_host_root
+    is_real = is_root or (spec.real_ids and user_namespace.has_subordinate_ids())
+    layers = [Path(each) for each in spec.layers]
     needs_copy = bool(layers) and not is_root and has_owners(layers[0].name) != is_real
     try:
         volumes = {Path(each.provisioned) for each in mounts if each.provisioned}
@@ -56,29 +55,27 @@ async def adapt(
         else:
             volumes = {it for it in volumes if volume_owners.has_real_ids(it) is (not is_real)}
         if not (needs_copy or volumes) or not (user := await in_thread(_user, spec, layers)).uid:
-            return  # root may use the files of every user
+            return spec  # root may use the files of every user
         old, new = (ROOT, user) if is_real else (user, ROOT)
         for volume in sorted(volumes):
             await in_thread(folders.run_as_root, "convert", volume, *old, *new)
         if needs_copy:
             from pybernetes.engine.images.layers import ensure_copy  # rarely needed
 
-            spec["layers"] = [
-                str(await ensure_copy(store, each.name, new, locks)) for each in layers
-            ]
+            layers = [await ensure_copy(store, each.name, new, locks) for each in layers]
     except (OSError, ImageError) as error:
         text = f"cannot give the files of the image and the volumes to the user: {error}"
         raise StartError("CreateContainerError", text) from error
+    return spec._replace(layers=[str(each) for each in layers])
 
 
-def _user(spec: dict[str, Any], layers: Sequence[Path]) -> Ids:
+def _user(spec: Spec, layers: Sequence[Path]) -> Ids:
     """Return the IDs that own the files of the container's user; root's if it has no such user."""
-    resolved = {**spec, "env": {}}
     try:
-        identity.complete(resolved, partial(_in_layers, layers))
+        resolved = identity.resolved(spec, partial(_in_layers, layers))
     except engine.StartError:  # the shim reports it
         return ROOT
-    uid, gid = resolved["uid"] or 0, resolved["gid"] or 0
+    uid, gid = resolved.uid or 0, resolved.gid or 0
     return Ids(user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))
 
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from pybernetes.linux import high_ports, rootless_network
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.host_restrictions import USE_FULL
 
@@ -51,16 +50,6 @@ def remove_pod(holder: RootlessNetwork, files: PodFiles) -> None:
 def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> socket.socket:
     """Return a TCP socket in a pod's network namespace. Raises OSError."""
     return holder.call("pod_socket", path=str(namespace), family=family)[1][0]
-
-
-def tracing(node: Config, files: PodFiles, sandbox: dict[str, Any]) -> dict[str, Any]:
-    """Return a tracer's fields of `spec.json`. It stands in for a pod network that has failed."""
-    has_ports = rootless_network.failure(node.rootless_network) and not sandbox.get("host_network")
-    return {
-        "pod_ip": sandbox["ip"] if has_ports else "",
-        "ports": str(files.ports),
-        "high_ports": high_ports.is_used(node.rootless_network),
-    }
 
 
 def limitations(sandbox: dict[str, Any], config: ContainerConfig) -> Iterator[tuple[str, str]]:

@@ -1,32 +1,39 @@
-"""The process runtime: containers without an engine.
+"""The process runtime: runs pods on our own container engine (`pybernetes.engine`).
 
-A container is a process group that a shim starts in its own namespaces, on its image's layers or on
-a disposable overlay of the host's files. The shim outlives the agent and records the exit status.
-On a rootless node, pods share the host's network unless the cluster has its own namespaces
-(`network_holder.py`).
+It adds what a pod's containers share, and chooses their images and modes. On a rootless node, pods
+share the host's network unless the cluster has its own namespaces (`network_holder.py`).
 """
 
 import asyncio
 import os
 import socket
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
+from typing import Any
 
-from pybernetes.component.clock import Clock, SystemClock
+from pybernetes.component.clock import Clock
 from pybernetes.component.timers import MovableClock
+from pybernetes.engine import spec as engine
 from pybernetes.engine.attach import ProcessAttach, attach
-from pybernetes.engine.client import ENTER, Engine, kill_run, kill_unfinished, shims
+from pybernetes.engine.client import (
+    ENTER,
+    START_TIMEOUT_S,
+    Engine,
+    kill_unfinished,
+    shims,
+)
 from pybernetes.engine.container import Container
-from pybernetes.engine.exec import ProcessExec, start_exec
+from pybernetes.engine.exec import ProcessExec
 from pybernetes.engine.host import user_namespace
 from pybernetes.engine.host.folders import remove
 from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.engine.logs import read_log
-from pybernetes.engine.stopping import ignores_stop_signal, number_of, stop
+from pybernetes.engine.spec import Spec
+from pybernetes.engine.stopping import ignores_stop_signal, stop
 from pybernetes.linux import high_ports
 from pybernetes.linux.pids import exit_descriptor, terminate
 from pybernetes.linux.rootless_network import RootlessNetwork, failure
@@ -54,13 +61,11 @@ from ..protocol import (
     remove_pods,
 )
 from . import network, owners, rootless
-from .files import PodFiles, record_limits
+from .files import PodFiles, with_limits
 from .images import LocalImages
-from .modes import refuse
+from .modes import mode_of, refuse
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
 from .spec import spec_of
-
-SHIM_START_TIMEOUT_S = 20
 
 
 class ProcessRuntime(ContainerRuntime):
@@ -86,7 +91,7 @@ class ProcessRuntime(ContainerRuntime):
         self._groups = groups or PodGroups()
         self._clock = clock
         self._root = config.data_dir.absolute() / "pods"
-        self._privileged = not config.node_ip.startswith("127.")
+        self._privileged = not config.is_rootless
         self._may_mount = self._privileged or user_namespace.is_inside()
         self._holder = RootlessNetwork.find(
             config.rootless_network, config.cluster_cidr, config.service_cidr
@@ -98,7 +103,7 @@ class ProcessRuntime(ContainerRuntime):
         self._mounted: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
         self._network = asyncio.Lock()
-        self._shims = Engine(self._root)
+        self._engine = Engine(self._root)
         self._on_change: OnChange = lambda _uid: None
         self._watched: dict[Path, int] = {}
         self._to_watch: dict[Container, str] = {}
@@ -141,7 +146,7 @@ class ProcessRuntime(ContainerRuntime):
         for uid in [*self._mounted]:
             for locks in self._mounted.pop(uid).values():
                 locks.close()
-        await self._shims.close()
+        await self._engine.close()
 
     async def pods(self) -> set[str]:
         """Return the UIDs of all pods that still have a directory.
@@ -167,7 +172,7 @@ class ProcessRuntime(ContainerRuntime):
         for name in {run.path.parent.name for run in files.all_runs()}:
             await self.stop_container(config.uid, name, 0)  # their sandbox is gone
         files.path.mkdir(exist_ok=True, mode=0o700)
-        self._shims.start()  # starts in parallel with the first pod's network setup
+        self._engine.prepare()  # starts in parallel with the first pod's network setup
         shared: dict[str, object] = {"netns": None}
         if self._may_mount:
             await in_thread(remove_shared, files)
@@ -187,7 +192,7 @@ class ProcessRuntime(ContainerRuntime):
             text = f"Failed to create pod sandbox: {error.strerror}"
             raise StartError("FailedCreatePodSandBox", text) from error
         if config.share_processes and self._may_mount and not config.host_pid:
-            shared["pause"] = await finish(self._shims.pause(files.path))
+            shared["pause"] = await finish(self._engine.pause(files.path))
         shared["etc"] = files.write_etc({"resolv.conf": config.resolv_conf, "hosts": config.hosts})
         files.save_sandbox({**asdict(config), **shared})
 
@@ -199,10 +204,8 @@ class ProcessRuntime(ContainerRuntime):
             await in_thread(network.remove_namespace, files.netns, interface)
         if not config.host_users:
             first = first_user(config.ip)
-            response = await finish(self._shims.make_users(files.path, first))
-            if response != "ok":
-                text = f"Failed to create pod sandbox: hostUsers: {response}"
-                raise StartError("FailedCreatePodSandBox", text)
+            with _failing("FailedCreatePodSandBox", "Failed to create pod sandbox: hostUsers: "):
+                await finish(self._engine.make_users(files.path, first))
             shared |= {"userns": str(files.userns), "first_user": first}
         if not config.host_network:
             make = network.create_namespace if config.host_users else network.join_namespace
@@ -228,95 +231,81 @@ class ProcessRuntime(ContainerRuntime):
         sandbox = files.sandbox()
         if sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
-        target = self._running(uid, config.target).state() if config.target else None
         group = str(sandbox.get("cgroup", ""))
-        restriction, image, tracing = await self._restriction(), None, None
-        if restriction and self.shares_network and await self._shims.can_trace():
-            tracing = rootless.tracing(self._config, files, sandbox)
-        is_shared = self.shares_network and not sandbox.get("host_network")
-        is_shared &= not (tracing and tracing["pod_ip"])
-        if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
-            emit("SharedHostNetwork", warning)
         with ExitStack() as locks:
-            if self._images.is_needed(config):
-                refuse("images", None if tracing else restriction)
-                image = await self._images.root_of(config, locks, emit)
-            target_pid = target["pid"] if target else None
-            spec = spec_of(
-                self._config,
-                self._settings,
-                sandbox,
-                config,
-                image,
-                target_pid,
-                restriction,
-                tracing,
-            )
-            if uid in self._mounted:  # the shim keeps them while no agent runs
-                layers = map(self._images.store.layer, files.volume_layers())
-                spec["volume_layers"] = [str(each) for each in layers if each.exists()]
-            if spec["mode"] != "plain":
-                await owners.adapt(spec, config.mounts, self._images.store, locks)
-            if spec.get("traced"):
-                emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
-            if spec["mode"] == "user":
-                for reason, text in rootless.limitations(sandbox, config):
-                    emit(reason, text)
+            spec = await self._spec(files, sandbox, config, locks, emit)
             try:
-                spec |= await in_thread(
+                procs, oom = await in_thread(
                     self._groups.add_container, group, config.name, config.limits
                 )
             except OSError as error:
                 raise StartError("CreateContainerError", f"cgroup: {error}") from error
-            try:
-                number_of(str(spec["stop_signal"]))
-            except ValueError as error:
-                raise StartError("CreateContainerError", str(error)) from error
+            if procs:
+                spec = with_limits(spec._replace(cgroups=procs, oom=oom), config.limits)
             if config.log_link:  # collectors expect an id of 64 hex digits
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
                 log_links.add(config.log_link, digest)
             for old in files.outdated_runs(config.name, config.attempt):
                 await in_thread(remove, old.path)  # its writable layer may be large
-            run = files.new_run(config.name, config.attempt, spec)
-            if spec.get("traced") and image is not None:
-                await self._assemble(run, spec["layers"])
+            with _failing("CreateContainerError"):
+                run = await self._engine.create(files.run(config.name, config.attempt).path, spec)
             await finish(self._start(uid, run))
         if text := self._groups.not_enforced(group, config.limits):
             emit("LimitsNotEnforced", text)
-        if image is None and self._config.images != NEVER:
+        if not spec.layers and self._config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'
             emit("Created", f"Container created on {text}")
+
+    async def _spec(
+        self,
+        files: PodFiles,
+        sandbox: dict[str, Any],
+        config: ContainerConfig,
+        locks: ExitStack,
+        emit: EmitEvent,
+    ) -> Spec:
+        """Choose a container's image and mode, and report their limitations. Raises StartError."""
+        uid, restriction, image = files.path.name, await self._restriction(), None
+        can_trace = bool(restriction) and self.shares_network and await self._engine.can_trace()
+        lacks_network = self.shares_network and not sandbox.get("host_network")
+        # A tracer stands in for a pod network that has failed.
+        traced_ip = sandbox["ip"] if lacks_network and can_trace and self._no_holder else ""
+        is_shared = lacks_network and not traced_ip
+        if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
+            emit("SharedHostNetwork", warning)
+        if self._images.is_needed(config):
+            refuse("images", None if can_trace else restriction)
+            image = await self._images.root_of(config, locks, emit)
+        own_root = bool(image or sandbox["netns"] or traced_ip)  # for the cluster's resolv.conf
+        mode = mode_of(
+            self._config, config, restriction, has_own_root=own_root, can_trace=can_trace
+        )
+        spec = spec_of(mode, self._config, self._settings, sandbox, config, image)
+        if config.target and (target := self._running(uid, config.target).started()):
+            spec = spec._replace(pidns=spec.pidns or f"/proc/{target.pid}/ns/pid")
+        if uid in self._mounted:  # the shim keeps them while no agent runs
+            layers = map(self._images.store.layer, files.volume_layers())
+            spec = spec._replace(volume_layers=[str(each) for each in layers if each.exists()])
+        if mode.has_namespaces:
+            spec = await owners.adapted(spec, config.mounts, self._images.store, locks)
+        for reason, text in rootless.limitations(sandbox, config) if mode.is_rootless else ():
+            emit(reason, text)
+        if mode.is_traced:
+            emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
+        return spec._replace(ip=traced_ip, ports=str(files.ports), high_ports=self._has_high_ports)
 
     async def _restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
         try:
-            async with asyncio.timeout(SHIM_START_TIMEOUT_S):
-                return None if self._privileged else await self._shims.restriction()
+            async with asyncio.timeout(START_TIMEOUT_S):
+                return None if self._privileged else await self._engine.restriction()
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
 
-    async def _assemble(self, run: Container, layers: Sequence[str]) -> None:
-        if (response := await self._shims.assemble(run.path, layers)) != "ok":
-            await in_thread(remove, run.path)
-            raise StartError("CreateContainerError", f"cannot create its root: {response}")
-
     async def _start(self, uid: str, run: Container) -> None:
-        """Start a shim, wait until its process runs, and watch for its exit."""
-        try:
-            async with asyncio.timeout(SHIM_START_TIMEOUT_S):
-                response = await self._shims.run(run.path)
-        except TimeoutError:
-            response = ""
-        # The shim opens the log once the process runs. The container must then not be started
-        # again, even if the response was lost because this agent was paused or the shim was killed.
-        if not response and not run.log.exists():
-            await kill_run(run.path)
-            await in_thread(remove, run.path)
-            raise StartError("RunContainerError", "the container did not start in time")
-        if response not in ("ok", ""):
-            message = f"failed to start container: {response}"
-            run.record_start_error(message, SystemClock().now())
-            raise StartError("RunContainerError", message)
+        """Wait until a container's process runs, and watch for its exit."""
+        with _failing("RunContainerError"):
+            await self._engine.start(run)
         self._to_watch[run] = uid
         with suppress(OSError):  # the container has started; the next `inspect` tries again
             self._watch_started(uid)
@@ -343,7 +332,7 @@ class ProcessRuntime(ContainerRuntime):
             await in_thread(self._groups.resize, group, name, limits)
         except OSError as error:
             raise StartError("ResizeError", str(error)) from error
-        record_limits(running, limits)
+        running.write_spec(with_limits(running.spec(), limits))
 
     async def release_network(self, uid: str) -> None:
         files = PodFiles(self._root / uid)
@@ -405,22 +394,12 @@ class ProcessRuntime(ContainerRuntime):
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        path = self._root / uid / "containers" / name / str(attempt)
-        return read_log(Container(path), follow=follow, tail=tail)
+        return read_log(PodFiles(self._root / uid).run(name, attempt), follow=follow, tail=tail)
 
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ProcessExec:
-        running = self._running(uid, name)
-        state = running.state()
-        if state is None:
-            raise StartError("ContainerNotRunning", f"container {name} is not running")
-        terminals = None
-        if tty:
-            root = "/" if running.spec()["mode"] == "plain" else f"/proc/{state['pid']}/root"
-            terminals = Path(root, "dev/ptmx")
-        start = partial(self._shims.request, ENTER, running.path, argv=list(command), tty=tty)
-        return await start_exec(start, terminals=terminals, stdin=stdin)
+        return await self._engine.exec(self._running(uid, name), command, tty=tty, stdin=stdin)
 
     def exec_pids(self, uids: Collection[str]) -> Collection[int]:
         return [pid for pid, run in shims(self._root, ENTER) if not {*uids}.isdisjoint(run.parts)]
@@ -459,18 +438,17 @@ class ProcessRuntime(ContainerRuntime):
 
     def _running(self, uid: str, name: str) -> Container:
         """Return the running run of a container. Raises StartError."""
-        running = [each for each in PodFiles(self._root / uid).runs(name) if each.is_running()]
+        running = [each for each in PodFiles(self._root / uid).runs(name) if each.running()]
         if not running:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return running[-1]
 
     def _watch(self, uid: str, files: Container) -> bool:
         """Call `on_change` when the run exits; return False if it has already exited."""
-        state = files.state()
-        if state is None or not files.is_running():
+        if (state := files.running()) is None:
             return False
         try:
-            descriptor = exit_descriptor(state["shim"])
+            descriptor = exit_descriptor(state.shim)
         except ProcessLookupError:
             return False
 
@@ -490,6 +468,15 @@ class ProcessRuntime(ContainerRuntime):
             os.close(descriptor)
 
 
+@contextmanager
+def _failing(reason: str, prefix: str = "") -> Iterator[None]:
+    """Give an error of the engine the reason that kubectl shows."""
+    try:
+        yield
+    except engine.StartError as error:
+        raise StartError(reason, f"{prefix}{error}") from error
+
+
 def _pause_pids(pod: Path) -> tuple[int, ...]:
     return PodFiles(pod).pause_pids()
 
@@ -498,6 +485,6 @@ async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods)
     """End all pods of this node, and remove its part of the network."""
     await kill_unfinished(config.data_dir.absolute() / "pods", _pause_pids)
     await end_pods(ProcessRuntime(config, clock))
-    if not config.node_ip.startswith("127.") and not config.keep_address:
+    if not config.is_rootless and not config.keep_address:
         node = network.within(config.node_ip, config.cluster_cidr)
         await in_thread(network.remove_bridge, config.bridge, node)

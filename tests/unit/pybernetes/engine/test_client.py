@@ -25,7 +25,7 @@ async def test_only_shims_without_a_started_container_are_killed(tmp_path: Path)
     elsewhere = tmp_path / "other" / "0"
     started = {run: start(run) for run in (*runs, elsewhere)}
     try:
-        (runs[0] / "state.json").write_text(json.dumps({"pid": 1}))
+        (runs[0] / "state.json").write_text(json.dumps({"started_at": "now"}))
         pids = {process.pid: run for run, process in started.items() if run != elsewhere}
         assert dict(shims(tmp_path / "pods", RUN)) == pids
         await kill_unfinished(tmp_path / "pods", lambda _: ())

@@ -5,16 +5,16 @@ import os
 import pytest
 
 from pybernetes.engine.shim.root import volume
-from pybernetes.engine.spec import StartError
+from pybernetes.engine.spec import ROOT, Mount, Spec, StartError
 
 
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("replaced", ["a", "a/b"])
 def test_a_sub_path_that_has_become_a_symlink_is_not_mounted(tmp_path, replaced):
     (source := tmp_path.resolve() / "a" / "b").mkdir(parents=True)
-    mount = {"source": str(source), "read_only": False, "is_resolved": True}
-    os.close(volume(mount, {}))
+    mount = Mount(str(source), "/b", is_resolved=True)
+    os.close(volume(mount, Spec(ROOT)))
     (tmp_path / replaced).rename(tmp_path / "elsewhere")
     (tmp_path / replaced).symlink_to(tmp_path / "elsewhere")
     with pytest.raises(StartError, match="subPath"):
-        volume(mount, {})
+        volume(mount, Spec(ROOT))

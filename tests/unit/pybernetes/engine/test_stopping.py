@@ -35,7 +35,7 @@ def test_the_first_process_gets_only_signals_that_it_expects(
             process.stdout.readline()
             pid = int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
             until(lambda: Path(f"/proc/{pid}/wchan").read_text() != "0")
-            (tmp_path / "state.json").write_text(json.dumps({"pid": pid}))
+            (tmp_path / "state.json").write_text(json.dumps({"started_at": "now", "pid": pid}))
             (tmp_path / "spec.json").write_text(json.dumps({"stop_signal": stop_signal}))
             assert ignores_stop_signal(Container(tmp_path)) == is_ignored
         finally:

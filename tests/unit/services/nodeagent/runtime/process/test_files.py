@@ -22,9 +22,15 @@ def test_run_is_running_only_within_the_same_boot(
     tmp_path: Path, boot_fields: dict[str, str], is_running: bool
 ) -> None:
     pid = os.getpid()
-    state = {"pid": pid, "shim": pid, "shim_started": start_time(pid), **boot_fields}
+    state = {
+        "started_at": "now",
+        "pid": pid,
+        "shim": pid,
+        "shim_started": start_time(pid),
+        **boot_fields,
+    }
     (tmp_path / "state.json").write_text(json.dumps(state))
-    assert Container(tmp_path).is_running() == is_running
+    assert bool(Container(tmp_path).running()) == is_running
 
 
 def test_a_run_whose_files_a_power_failure_has_emptied_has_still_run(tmp_path: Path) -> None:
@@ -49,8 +55,8 @@ def test_sandbox_with_unmounted_namespaces_counts_as_missing(tmp_path: Path) -> 
 def test_storage_counts_the_logs_of_all_runs_but_only_the_newest_layer(tmp_path: Path) -> None:
     files = PodFiles(tmp_path)
     for attempt, size in enumerate((4 << 16, 1 << 16)):
-        run = files.new_run("main", attempt, {})
-        (run.path / "scratch" / "upper").mkdir()
+        run = files.run("main", attempt)
+        (run.path / "scratch" / "upper").mkdir(parents=True)
         (run.path / "scratch" / "upper" / "file").write_bytes(b"x" * size)
         run.log.write_bytes(b"x" * (1 << 16))
     files.write_etc({"hosts": "x" * 100})

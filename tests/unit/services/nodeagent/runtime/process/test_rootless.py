@@ -28,7 +28,7 @@ async def test_a_grpc_probe_uses_the_socket_that_it_is_given() -> None:
 def test_explicit_host_network_sharing_warns_only_on_a_port_conflict(tmp_path: Path) -> None:
     files = PodFiles(tmp_path)
     assert warning("", files, "web") == ""
-    run = files.new_run("web", 0, {})
+    (run := files.run("web", 0)).path.mkdir(parents=True)
     assert warning("", files, "web") == ""
     run.log.write_text("listening\n" * 1000 + "OSError: [Errno 98] Address already in use\n")
     assert "up --full" in warning("", files, "web")
