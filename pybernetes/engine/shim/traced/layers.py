@@ -91,7 +91,7 @@ class SharedFiles:
         """Replace one by a copy, and return its path. Raises OSError."""
         path, partial = os.path.realpath(path).removesuffix(b" (deleted)"), self._list + b".partial"
         with open(self._list) as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)  # each `kubectl exec` has a tracer of its own
+            fcntl.flock(lock, fcntl.LOCK_EX)  # each command that enters has a tracer of its own
             if self.has(path):
                 shutil.copy2(path, partial)
                 os.rename(partial, path)

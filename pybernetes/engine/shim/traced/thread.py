@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from pybernetes.linux.libc import libc
 
 from .kernel import CPU, MACHINE
+from .states import TRANSITIONS, Event, State
 
 POKEDATA, GETREGSET, SETREGSET = 5, 0x4204, 0x4205
 GENERAL_REGISTERS, ARM_SYSTEM_CALL = 1, 0x404
@@ -21,14 +22,15 @@ Value = int | bytes | list[int | bytes]
 """A new argument: a number, a pointer to these bytes, or a pointer to an array of such values."""
 Ids = tuple[int, int, int]
 """The real, effective and saved ID."""
+After = Callable[[int], int | None]
+"""Takes a call's result and returns the one to report, or None to handle the call again."""
 
 
 class Rewrite(NamedTuple):
     """Make the call with other arguments."""
 
     arguments: Mapping[int, Value]
-    after: Callable[[int], int | None] | None = None
-    """Takes the call's result and returns the one to report, or None to handle the call again."""
+    after: After | None = None
 
 
 Action = int | Rewrite | None
@@ -70,10 +72,9 @@ class Thread:
         """The address and size of the thread's memory for changed arguments."""
         self.unused_scratch: list[tuple[int, int]] = []
         """That of exited threads; all threads with the same memory share this list."""
-        self.rewrite: Rewrite | None = None
-        """The call that is running with changed registers."""
-        self.is_entering = False
-        """Whether it will stop once more before that call runs."""
+        self.state = State.RUNNING
+        self.after: After | None = None
+        """That of the changed call, unless it is RUNNING."""
         self.attempt = 0
         """How often the handler has asked to handle this call again."""
         self.held: int | None = None
@@ -81,6 +82,10 @@ class Thread:
         self.registers: list[int] = []
         """The registers with which it made the call."""
         self.arguments: list[int] = []
+
+    def advance(self, event: Event) -> None:
+        """Change its state."""
+        self.state = TRANSITIONS[self.state][event]
 
     def release(self) -> None:
         """Close the descriptor that a call needed."""

@@ -1,10 +1,10 @@
 """The tracer: the parent of a container's first process, which handles all its threads' stops.
 
-A thread stops at a call (`_on_call`), and if that was rewritten, again at its return
-(`_on_return`). Changed arguments need memory in the thread: the tracer turns its first such call
-into mmap, and then lets it repeat the call. The tracer passes signals on to the first process and
-exits with it, and the kernel then kills the others. Each `kubectl exec` has a tracer of its own,
-which stays for the command's background processes until the container exits.
+A thread stops at a call (`_on_call`), and again as a changed one returns (`states.py`).
+Changed arguments need memory in the thread: the tracer turns its first such call into mmap, and
+then lets it repeat the call. The tracer passes signals on to the first process and exits with it,
+and the kernel then kills the others. Each command that enters the container has a tracer of its
+own, which stays for the command's background processes until the container exits.
 Source: ptrace(2), seccomp(2).
 """
 
@@ -29,6 +29,7 @@ from . import ids, kernel, paths, programs
 from .kernel import CPU
 from .root import Root
 from .sockets import Sockets
+from .states import Event, State
 from .thread import Action, Rewrite, Thread, lay_out, ptrace
 
 CONT, SYSCALL, GETEVENTMSG, GETSIGINFO, SEIZE, LISTEN = 7, 24, 0x4201, 0x4202, 0x4206, 0x4208
@@ -154,8 +155,8 @@ class Tracer:
         self._threads = Thread(first).all
         self._unknown: set[int] = set()
         """New threads that stopped before their parent reported them."""
-        self._stops_at_entry: bool | None = None
-        """Whether a call stops again after seccomp, as in gVisor; the first mmap shows that."""
+        self._change = Event.FIRST_CHANGE
+        """What changing a call leads to on this kernel."""
 
     def run(self) -> int:
         """Handle stops until the first process exits; return its exit code."""
@@ -187,7 +188,7 @@ class Tracer:
         if event == SECCOMP:
             self._on_call(thread)
         elif number == SYSCALL_STOP:
-            self._on_return(thread)
+            self._on_entry_or_return(thread)
         elif event in (FORK, VFORK, CLONE):
             self._on_child(thread, _message(thread), is_vfork=event == VFORK)
         elif event == EXEC:  # whichever thread called it, it now has the process's ID
@@ -195,7 +196,8 @@ class Tracer:
             self._forget(former.tid)
             thread = Thread(thread.tid, former)
         is_signal = not event and number != SYSCALL_STOP and not self._is_freeze(thread, number)
-        ptrace(SYSCALL if thread.rewrite else CONT, thread.tid, 0, number * is_signal)
+        request = CONT if thread.state is State.RUNNING else SYSCALL
+        ptrace(request, thread.tid, 0, number if is_signal else 0)
 
     def _is_freeze(self, thread: Thread, number: int) -> bool:
         """Return whether a signal is from `save`, and so only lasted while this tracer was stopped.
@@ -209,7 +211,7 @@ class Tracer:
         return bool(code == SI_TKILL and sender not in self._threads)
 
     def _on_child(self, parent: Thread, tid: int, *, is_vfork: bool) -> None:
-        child, flags = Thread(tid, parent), CLONE_VM * is_vfork
+        child, flags = Thread(tid, parent), CLONE_VM if is_vfork else 0
         with suppress(ProcessLookupError):
             flags = parent.arguments[0] if parent.load_call() == CPU.numbers["clone"] else flags
         child.pid = parent.pid if flags & CLONE_THREAD else tid
@@ -241,7 +243,7 @@ class Tracer:
             thread.scratch = thread.unused_scratch.pop()
         address, size = thread.scratch
         arguments, memory = lay_out(rewrite.arguments, address)
-        if len(memory) > size or self._stops_at_entry is None:
+        if len(memory) > size or self._change is Event.FIRST_CHANGE:
             size = max(SCRATCH_BYTES, 2 * len(memory))
             thread.change_call({**MMAP_ARGUMENTS, 1: size}, CPU.numbers["mmap"])
             rewrite = Rewrite({}, partial(_on_mmap, thread, size, thread.attempt))
@@ -249,20 +251,20 @@ class Tracer:
             if memory:
                 thread.write(address, memory)
             thread.change_call(arguments)
-        thread.rewrite, thread.is_entering = rewrite, bool(self._stops_at_entry)
+        thread.after = rewrite.after
+        thread.advance(self._change)
 
-    def _on_return(self, thread: Thread) -> None:
-        assert thread.rewrite is not None
-        result: int | None = thread.result()
-        if self._stops_at_entry is None:
-            self._stops_at_entry = thread.is_entering = result in (0, -errno.ENOSYS)
-        if thread.is_entering:
-            thread.is_entering = False
+    def _on_entry_or_return(self, thread: Thread) -> None:
+        value, is_entry = thread.result(), thread.state is State.ENTERING
+        if thread.state is State.PROBING:  # mmap returns neither of these
+            is_entry = value in (0, -errno.ENOSYS)
+            self._change = Event.CHANGE_BEFORE_ENTRY if is_entry else Event.CHANGE
+        thread.advance(Event.ENTRY if is_entry else Event.RETURN)
+        if is_entry:
             return
-        after, thread.rewrite = thread.rewrite.after, None
         thread.release()
         try:
-            result = after(result) if after and result is not None else result
+            result = thread.after(value) if thread.after else value
         except OSError as error:
             result = -(error.errno or errno.EIO)
         thread.attempt = thread.attempt + 1 if result is None else 0

@@ -1,0 +1,28 @@
+"""The states of a traced thread, and the events that change them.
+
+A thread is RUNNING until the seccomp filter stops it at a call. If the handler answers the call or
+leaves it alone, the thread stays so. If it changes the call, the tracer must also see the call
+return, to restore the registers: the thread is CALLING until then.
+
+Linux next stops such a thread at the call's return. gVisor first stops it at the call's entry, and
+both stops look the same. So a tracer's first changed call is an mmap, whose result tells them apart
+(PROBING). In gVisor, later calls then pass through ENTERING.
+
+Everything that affects transitions is in this table. A missing entry is a bug of the tracer.
+"""
+
+from enum import IntEnum
+
+State = IntEnum("State", "RUNNING PROBING ENTERING CALLING")
+Event = IntEnum("Event", "FIRST_CHANGE CHANGE CHANGE_BEFORE_ENTRY ENTRY RETURN")
+
+TRANSITIONS = {
+    State.RUNNING: {
+        Event.FIRST_CHANGE: State.PROBING,
+        Event.CHANGE: State.CALLING,
+        Event.CHANGE_BEFORE_ENTRY: State.ENTERING,
+    },
+    State.PROBING: {Event.ENTRY: State.CALLING, Event.RETURN: State.RUNNING},
+    State.ENTERING: {Event.ENTRY: State.CALLING},
+    State.CALLING: {Event.RETURN: State.RUNNING},
+}
