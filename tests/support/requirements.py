@@ -149,6 +149,7 @@ REQUIREMENTS = {
     "promtool": Requirement("prometheus"),
     "runsc": Requirement("runsc", implies=("root", "setpriv")),
     "setpriv": Requirement("util-linux"),
+    "setsid": Requirement("util-linux"),
     "sudo": Requirement("sudo"),
     "systemd": Requirement(
         "systemd",

@@ -106,14 +106,13 @@ class Console:
         `exit_fd` becomes readable when the container's first process exits; the others are then
         killed.
         """
-        has_exited = False
+        while self.outputs and not self.poll_once(exit_fd):
+            pass
         while self.outputs:
-            has_exited = has_exited or self.poll_once(exit_fd)
-            if has_exited:
-                kill_remaining()
-                self.poll_once(None)
-                if self.terminal in self.outputs and not is_readable(self.terminal):
-                    self.end_output(self.terminal)  # gVisor does not report a PTY's end
+            kill_remaining()
+            self.poll_once(None)
+            if self.terminal in self.outputs and not is_readable(self.terminal):
+                self.end_output(self.terminal)  # gVisor does not report a PTY's end
         self.listener.close()
         for client in list(self.clients.values()):
             client.connection.settimeout(STALL_TIMEOUT_S)

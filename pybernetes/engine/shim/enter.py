@@ -14,7 +14,7 @@ from pybernetes.linux import namespaces, prctl
 from pybernetes.linux.pids import exit_descriptor
 
 from ..spec import Spec, Started, StartError, describe
-from . import host
+from . import host, leftovers
 from .init import apply_identity, execute, join, trace
 from .terminal import set_controlling_terminal
 
@@ -49,6 +49,9 @@ def enter(
         os.write(streams[2], f"cannot enter the container: {error}\n".encode())
         client.sendall(str(NOT_ALLOWED).encode())
         return 1
+    # Nothing else would end its background processes. A tracer ends its own.
+    if stays := not (spec.mode.has_namespaces or spec.mode.is_traced):
+        prctl.adopt_orphans()
     pid = os.fork()
     if pid == 0:
         for number, descriptor in enumerate(streams):
@@ -68,6 +71,12 @@ def enter(
     code = os.waitstatus_to_exitcode(status)
     with suppress(BrokenPipeError):
         client.sendall(str(code if code >= 0 else 128 - code).encode())
+    if stays:
+        client.close()
+        signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap() or os._exit(0))
+        if leftovers.reap():
+            select.select([container], [], [])
+            leftovers.end()
     return 0
 
 

@@ -12,10 +12,11 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 
-from pybernetes.linux import namespaces, users
+from pybernetes.linux import namespaces, prctl, users
 from pybernetes.linux.pids import exit_descriptor, start_time
 
 from ..spec import Exited, Spec, Started, StartError
+from . import leftovers
 from .console import READ_BYTES, Console, listen, streams
 from .descriptors import receive
 from .init import TERMINAL, container
@@ -38,6 +39,7 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     child_streams, outputs, stdin = streams(spec)
     shim_socket, child_socket = socket.socketpair()
     enter_namespaces(spec)
+    prctl.adopt_orphans()
     started = now()
     pid = os.fork()
     if pid == 0:
@@ -71,8 +73,13 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     del child_streams, shim_socket, child_socket
     gc.freeze()
     gc.enable()
-    console.run(exit_fd, lambda: kill_remaining(spec, pid))
+    signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap(but=pid))
+    leftovers.reap(but=pid)
+    console.run(exit_fd, lambda: leftovers.kill(pid, spec.cgroups))
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # it may have closed its output early
+    leftovers.kill(pid, spec.cgroups)
     _, status = os.waitpid(pid, 0)
+    leftovers.end()
     record_exit(directory, spec, os.waitstatus_to_exitcode(status))
     return 0
 
@@ -131,20 +138,6 @@ def record_exit(directory: str, spec: Spec, code: int) -> None:
     is_oom = bool(spec.oom) and oom_kills(spec.oom) > 0
     exited = Exited(code if code >= 0 else 128 - code, now(), max(0, -code), is_oom)
     write_json(f"{directory}/exit.json", exited._asdict())
-
-
-def kill_remaining(spec: Spec, pid: int) -> None:
-    """Kill the processes that outlive a container's first one, if the kernel does not."""
-    if spec.cgroups:
-        pids = []
-        with suppress(OSError), open(spec.cgroups[0]) as file:  # the cgroup may be gone
-            pids = [int(each) for each in file]
-        for each in filter(None, pids):  # 0: a process in another PID namespace
-            with suppress(ProcessLookupError):
-                os.kill(each, signal.SIGKILL)
-    else:
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(pid, signal.SIGKILL)
 
 
 def oom_kills(path: str) -> int:
