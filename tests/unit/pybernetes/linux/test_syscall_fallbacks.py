@@ -3,6 +3,7 @@
 import os
 import select
 import subprocess
+import sys
 
 import pytest
 
@@ -33,3 +34,11 @@ def test_memory_file_is_readable_through_proc() -> None:
     with open(f"/proc/self/fd/{descriptor}") as file:
         assert file.read() == "text"
     os.close(descriptor)
+
+
+@pytest.mark.needs("namespaces")
+def test_a_reused_pid_has_another_identity_without_proc() -> None:
+    """It is psutil's hash of the process, which version 8 reduces to that of the pid."""
+    code = f"from {pids.__name__} import _identity_and_state as identity; print(identity(1)[0])"
+    command = ("unshare", "--pid", "--fork", "--mount-proc", sys.executable, "-c", code)
+    assert subprocess.check_output(command) != subprocess.check_output(command)
