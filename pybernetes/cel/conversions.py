@@ -90,7 +90,8 @@ def format_double(number: float) -> str:
     if number == 0 or -4 <= power < _PLAIN_DIGITS_MAX:
         return f"{Decimal(repr(number)):f}".removesuffix(".0")
     digits = "".join(map(str, digit_tuple))
-    return f"{'-' * sign}{digits[0]}{'.' * (len(digits) > 1)}{digits[1:]}e{power:+03}"
+    mantissa = f"{digits[0]}.{digits[1:]}".removesuffix(".")
+    return f"{'-' if sign else ''}{mantissa}e{power:+03}"
 
 
 def _text_of_bytes(value: bytes) -> str:

@@ -221,7 +221,7 @@ class Display:
         for title in progress.titles:
             if title not in self._titles:
                 self._titles.add(title)
-                self._write(f"{_ERASE_LINE * self._is_terminal}Found: {title}\n")
+                self._write(f"{_ERASE_LINE if self._is_terminal else ''}Found: {title}\n")
         done, total = progress.done, progress.total
         text = "Running the scenario without faults"
         if total:

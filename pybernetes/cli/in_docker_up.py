@@ -149,7 +149,8 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
         "api_address": LOOPBACK,
         "runtime": FIXED["runtime"],
     }
-    options = [f"--timeout={arguments.timeout}", *flags(overrides), *["--copy"] * arguments.copy]
+    options = [f"--timeout={arguments.timeout}", *flags(overrides)]
+    options += ["--copy"] if arguments.copy else []
     with _starting(container, was_down=True):
         with container.temporary(container.copy(location)) as archive:
             _run(container, ["restore", archive, *options])

@@ -101,9 +101,15 @@ def listeners(spec: ClusterSpec) -> list[str]:
     kinds = ("", "-peer", METRICS_SUFFIX)
     stores = [f"store-{i}{kind}" for i in _count(spec.stores) for kind in kinds]
     nodes = [f"node-{i}" for i in _count(spec.node_slots)]
-    optional = [SIMULATED] * spec.has_simulated + [AUTOSCALER] * spec.has_autoscaler
-    control_plane = ["apiserver-grpc", "scheduler", "controller", *[MACHINE] * bool(spec.machine)]
-    services = [*([] if spec.worker else control_plane), *["proxy"] * (not spec.is_loopback_only)]
+    optional = [SIMULATED] if spec.has_simulated else []
+    optional += [AUTOSCALER] if spec.has_autoscaler else []
+    control_plane = [
+        "apiserver-grpc",
+        "scheduler",
+        "controller",
+        *([MACHINE] if spec.machine else []),
+    ]
+    services = ([] if spec.worker else control_plane) + ([] if spec.is_loopback_only else ["proxy"])
     return [*stores, *services, *nodes, *optional]
 
 

@@ -36,8 +36,9 @@ def note(spec: ClusterSpec) -> str:
             return _without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
     if reason:
         return f"Pods {shared}: {reason}"
-    effects = [f"pods {shared}"] * is_shared
-    effects += ["a container's `command` may run on the host's files"] * (spec.images == "auto")
+    effects = [f"pods {shared}"] if is_shared else []
+    if spec.images == "auto":
+        effects.append("a container's `command` may run on the host's files")
     return f"Without --full, {', and '.join(effects)}." if effects else ""
 
 

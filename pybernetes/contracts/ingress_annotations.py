@@ -168,7 +168,7 @@ def warnings(annotations: Mapping[str, str]) -> Iterator[str]:
     for key in unsupported(annotations):
         effect = "it has no effect"
         if restricts_access(key, annotations[key]):
-            scope = ", in every Ingress of its hosts" * covers_host(key)
+            scope = ", in every Ingress of its hosts" if covers_host(key) else ""
             effect = f"it may restrict access, so all requests get 403{scope}"
         elif key == NGINX + "server-alias":
             effect = "wildcards and regular expressions in it have no effect"

@@ -65,7 +65,7 @@ def _identity_and_state(pid: int) -> tuple[str | None, str]:
         process = psutil.Process(pid)
         state = {"zombie": "Z", "stopped": "T"}.get(process.status(), "R")
     except psutil.NoSuchProcess as error:
-        return None, "Z" * isinstance(error, psutil.ZombieProcess)
+        return None, "Z" if isinstance(error, psutil.ZombieProcess) else ""
     # The hash covers the start time as the kernel has it; `create_time` follows clock changes.
     return None if state == "Z" else str(hash(process)), state
 

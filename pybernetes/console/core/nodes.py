@@ -52,7 +52,7 @@ class Nodes:
         cpu, memory = self._requests(pod.spec)
         totals = self._totals.setdefault(name, [0, 0, 0, 0])
         totals[0] += step
-        totals[1] += step * (state in ("warning", "error"))
+        totals[1] += step if state in ("warning", "error") else 0
         totals[2] += step * cpu
         totals[3] += step * memory
         if not totals[0]:

@@ -65,6 +65,7 @@ def recreate(obj: Any, advice: str, *flags: str) -> str:
         " ".join(("kubectl replace --force", *flags, '-f "$f"')),
     )
     volumes = obj.spec.volumes if isinstance(obj, Pod) else ()
-    loss = ", and empties its ephemeral volumes" * any(x.empty_dir or x.ephemeral for x in volumes)
+    has_ephemeral = any(each.empty_dir or each.ephemeral for each in volumes)
+    loss = ", and empties its ephemeral volumes" if has_ephemeral else ""
     command = shlex.join(("sh", "-exc", "; ".join(script)))
     return f"{advice}. This recreates the {ref.kind}{loss}: {command}"

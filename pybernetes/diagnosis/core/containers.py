@@ -91,8 +91,8 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     meaning = _EXIT_CODES.get(code) or _SIGNALS.get(code)
     exit_text = f"with code {code}" + (f" ({meaning})" if meaning else "")
     message = strip_escapes(end.message).strip()  # it may be the end of the log
-    evidence = [*restarts, *([f"Termination message: {message}"] * bool(message))]
-    logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] * is_running))
+    evidence = [*restarts, *([f"Termination message: {message}"] if message else [])]
+    logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] if is_running else []))
     step = f"Look for the error in the container's log: {logs}"
     if _is_final(run):
         return Cause(
@@ -184,7 +184,7 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
     if reason == "ErrImageNeverPull":
         image = run.container.image
         summary = f'Image "{image}" is not loaded, and its imagePullPolicy is Never.'
-        load = shlex.join(("pybernetes", "load", *["--"] * image.startswith("-"), image))
+        load = shlex.join(("pybernetes", "load", *(["--"] if image.startswith("-") else []), image))
         step = f"Load it from a file, or from Docker: {load}"
         return Cause(reason, summary, (ref,), [message], step, due=due)
     if reason in _PULL_REASONS:

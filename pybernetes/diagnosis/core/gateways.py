@@ -77,7 +77,7 @@ def _faults(obj: GatewayObject, status: Any, subject: str) -> list[Cause]:
             step = (
                 f"Check the GatewayClass and its controller: {command('', ['get', 'gatewayclass'])}"
             )
-        evidence = [each.message] * bool(each.message)
+        evidence = [each.message] if each.message else []
         causes.append(Cause(each.reason or type_, summary, (ref,), evidence, step, due=due))
     return causes
 

@@ -80,7 +80,7 @@ def failure(inquiry: Inquiry, pod: Pod) -> Cause:
     outcome = "was evicted" if reason == "Evicted" else f"has failed ({reason})"
     summary = f"{inquiry.subject(pod)} {outcome}."
     step = f"A failed pod never restarts. Check the cause in its events: {kubectl('describe', ref)}"
-    return Cause(reason, summary, (ref,), [status.message.strip()] * bool(status.message), step)
+    return Cause(reason, summary, (ref,), [status.message.strip()] if status.message else [], step)
 
 
 def _blocks_rollout(inquiry: Inquiry, pod: Pod) -> bool:

@@ -34,7 +34,8 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     if auto_rollback.is_rejected(workload.status.conditions):
         reason, severity = auto_rollback.REJECTED, ERROR
         summary = f"{ref.title} has a template that was rolled back, and waits to be tried again."
-        resume = f"{kubectl('rollout resume', ref)} && " * getattr(workload.spec, "paused", False)
+        is_paused = getattr(workload.spec, "paused", False)
+        resume = f"{kubectl('rollout resume', ref)} && " if is_paused else ""
         step = f"Fix the template, or try it now: {resume}{kubectl('rollout restart', ref)}"
     elif last is not None and last.changed:
         step += f" Until then, new pods start with the changed {', '.join(last.changed)}."

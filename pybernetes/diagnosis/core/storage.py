@@ -53,7 +53,7 @@ def _unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cause]:
     elif not volume and class_name and _lacks_class(inquiry, pvc, class_name):
         chain = (ref, Ref.to(StorageClass.resource, "", class_name))
         class_names = abbreviate(each.metadata.name for each in snapshot.list(StorageClass))
-        evidence = [f"Existing StorageClasses: {class_names}."] * bool(class_names)
+        evidence = [f"Existing StorageClasses: {class_names}."] if class_names else []
         summary = f'StorageClass "{class_name}" does not exist.'
         step = "Recreate the PVC, and any StatefulSet that made it, with another storageClassName."
         step += f" Or create the class, for example with local volumes: {_create_class(class_name)}"

@@ -71,7 +71,7 @@ class ImageEntry:
 
 def layer_name(chain: str) -> str:
     """Return the name of a layer that this process unpacks."""
-    return kind() + chain[1:] + OWNERS * user_namespace.has_subordinate_ids()
+    return kind() + chain[1:] + (OWNERS if user_namespace.has_subordinate_ids() else "")
 
 
 def is_outdated(image: StoredImage) -> bool:

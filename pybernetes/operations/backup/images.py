@@ -140,7 +140,8 @@ def _headers(entry: trees.Entry, path: list[str], linked: dict[int, str]) -> lis
     info.linkname = entry.target.decode(errors="surrogateescape")
     info.devmajor, info.devminor = os.major(entry.device), os.minor(entry.device)
     info.pax_headers = {XATTR + k: v for k, v in xattrs.items() if not k.startswith(OVERLAY_XATTRS)}
-    return [info] + [tarfile.TarInfo(f"{info.name}/{OPAQUE}")] * (overlay.get("opaque") == "y")
+    is_opaque = overlay.get("opaque") == "y"
+    return [info, tarfile.TarInfo(f"{info.name}/{OPAQUE}")] if is_opaque else [info]
 
 
 def _zeros(count: int) -> Iterator[bytes]:

@@ -50,7 +50,7 @@ def refuse_half_restored(data_dir: Path) -> None:
     progress = read(data_dir)
     if progress is not None and progress.is_replacing:
         command = "recover" if progress.is_recovery else f"restore {shlex.quote(progress.archive)}"
-        command += " --copy" * progress.is_copy
+        command += " --copy" if progress.is_copy else ""
         if progress.is_new:
             command = f"up --from {shlex.quote(progress.archive)}"
         raise ClusterError(

@@ -100,7 +100,7 @@ def new_epoch(spec: ClusterSpec, specs: Iterable[ClusterSpec], now_s: float) -> 
 
 def restored_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_copy: bool) -> list[KeyValue]:
     """Return the keys that a restored cluster starts with. A copy omits the other machines."""
-    dropped = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS * is_copy
+    dropped = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS if is_copy else OLD_SERVER_KEYS
     local_node_keys = {
         NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)
     }

@@ -43,7 +43,7 @@ def checks(
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
         pid, fix = supervisor["pid"], "pybernetes up"
         if supervisor["state"] == "unresponsive":
-            kill = f"{'sudo ' * pasting.is_sudo()}kill -9 {pid}"
+            kill = f"{'sudo ' if pasting.is_sudo() else ''}kill -9 {pid}"
             is_in_docker = str(spec.data_dir) == DATA  # the user's shell has other pids
             fix = f"{'pybernetes down' if is_in_docker else kill} && {fix}"
         yield Check("cluster", severity, problem.format(pid=pid), fix)

@@ -25,9 +25,7 @@ def with_program(advice: str) -> str:
     path = Path(sys.executable).with_name("pybernetes")
     if not path.exists() or (shutil.which("pybernetes") and not is_sudo()):
         return advice
-    advice = _PYBERNETES.sub(
-        lambda match: match[1] + shlex.join(["sudo"] * is_sudo() + [str(path)]), advice
-    )
+    advice = _PYBERNETES.sub(lambda match: match[1] + shlex.join(_as_user(str(path))), advice)
     return advice.replace(FULL_PATH, shlex.quote(str(path)))
 
 
@@ -49,9 +47,13 @@ def kubectl_for(spec: ClusterSpec) -> list[str]:
     selected = None if is_sudo() else current.of_kubeconfig()
     if selected and selected.data_dir == spec.data_dir:
         return ["kubectl"]
-    return ["sudo"] * is_sudo() + ["kubectl", "--kubeconfig", str(spec.kubeconfig)]
+    return _as_user("kubectl", "--kubeconfig", str(spec.kubeconfig))
 
 
 def is_sudo() -> bool:
     """Return whether this is root, but the user's shell may not be."""
     return os.geteuid() == 0 and "SUDO_USER" in os.environ
+
+
+def _as_user(*command: str) -> list[str]:
+    return ["sudo", *command] if is_sudo() else [*command]

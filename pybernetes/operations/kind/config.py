@@ -68,7 +68,8 @@ class Mount(_Strict, frozen=True, kw_only=True):
     @property
     def flag(self) -> str:
         """The value for the node agent's --extra-mounts."""
-        return f"{os.path.abspath(self.host_path)}:{self.container_path}{':ro' * self.read_only}"
+        paths = f"{os.path.abspath(self.host_path)}:{self.container_path}"
+        return f"{paths}:ro" if self.read_only else paths
 
 
 class JsonPatch(_Strict, frozen=True, kw_only=True):
@@ -332,9 +333,9 @@ def registries(patches: Sequence[str]) -> tuple[list[str], list[str], list[str]]
                         others.append(f"{'.'.join(path)} {url.geturl()}")
                         continue
                     mirrors.append(f"{registry}={url.netloc}")
-                    insecure += [url.netloc] * (url.scheme == "http")
+                    insecure += [url.netloc] if url.scheme == "http" else []
             case ("registry", "configs", host, "tls", "insecure_skip_verify"), bool():
-                insecure += [host] * value
+                insecure += [host] if value else []
             case _:
                 others.append(".".join(path))
     return mirrors, insecure, others

@@ -43,7 +43,7 @@ class Ledger:
         entry = self._entries[attempt.plan]
         if attempt.has_fired or not entry.difference:
             entry.attempt = self._judged(attempt)
-            reason = "the scenario needs the operator; " * attempt.needs_operator
+            reason = "the scenario needs the operator; " if attempt.needs_operator else ""
             entry.difference = reason + attempt.differences[0].title if attempt.differences else ""
 
     def record_repetition(self, repetition: Attempt) -> None:

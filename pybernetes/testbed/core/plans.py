@@ -184,7 +184,9 @@ def _urgency(plan: Plan, custom: Collection[str], *, has_deletions: bool) -> int
     if fault is None or fault.verb.startswith("delete"):
         return 2
     is_custom = fault.resource.partition("/")[0] in custom
-    return int(is_custom or has_deletions) if fault.is_on_requests else 2 * is_custom
+    if fault.is_on_requests:
+        return int(is_custom or has_deletions)
+    return 2 if is_custom else 0
 
 
 def named(plans: Sequence[Plan], patterns: Sequence[str]) -> list[Plan]:
@@ -224,7 +226,7 @@ def _kinds_for(request: Request) -> tuple[str, ...]:
     if request.resource in ("", *VOLATILE_RESOURCES) or request.subresource in STREAMS:
         return ()
     if request.changed:
-        return ("kill", "fail", "lost-response", *["conflict"] * request.is_conditional)
+        return ("kill", "fail", "lost-response", *(["conflict"] if request.is_conditional else []))
     return ("failed-read",) if request.verb in ("get", "list") and not request.allows_stale else ()
 
 

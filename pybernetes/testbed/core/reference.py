@@ -109,7 +109,8 @@ def _shown(fields: Sequence[tuple[str, ...]]) -> list[str]:
         same = takewhile(lambda column: len({*column}) == 1, zip(*texts, strict=False))
         start = max(0, len([*same]) - VALUE_LENGTH_MAX // 3)
     end = start + VALUE_LENGTH_MAX
-    return [MASK * (start > 0) + each[start:end] + MASK * (len(each) > end) for each in texts]
+    before = MASK if start else ""
+    return [before + each[start:end] + (MASK if len(each) > end else "") for each in texts]
 
 
 @dataclass(slots=True)

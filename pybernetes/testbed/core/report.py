@@ -113,7 +113,7 @@ class Report:
             len(self.findings), f"{len(self.findings)} findings"
         )
         if suspects := sum(each.is_suspect for each in self.results):
-            found += f" and {suspects} suspect{'s' * (suspects > 1)}"
+            found += f" and {suspects} suspect{'s' if suspects > 1 else ''}"
         start = found if self.is_complete else f"Incomplete: {found.lower()}"
         return f"{start} in {self.duration_s:.0f} s. Plans: {outcomes or 'none'}."
 

@@ -74,7 +74,7 @@ def _last_step(
     """Yield the step at which a plan ends; `after` belongs where that step matched."""
     kind, restart = attempt.plan.kind, ["operator.restart()"]
     is_deaf = kind == "downtime" and attempt.has_webhooks
-    restart = ["operator.kill()", "fault.discard()"] * is_deaf + restart
+    restart = ["operator.kill()", "fault.discard()", *restart] if is_deaf else restart
     held = "time.sleep(1)" if attempt.has_churned else SETTLE
     if attempt.blocked_s:
         action = "fault.remove" if kind == "late-watch" or is_deaf else "operator.restart"

@@ -54,7 +54,8 @@ class _Driver:
         self._quiet_s, self._is_patient = setting.options.quiet_s, is_patient
         self._slots = slots
         self._steps = len(baseline.activities[0])
-        self._final = max(n * bool(each.changed) for n, each in enumerate(baseline.activities[0]))
+        changed = (n for n, each in enumerate(baseline.activities[0]) if each.changed)
+        self._final = max(changed, default=0)
         self._trace: list[State] = []
         self._step, self._previous = 0, -1
         """The current step, and the last one that was compared."""

@@ -136,8 +136,8 @@ class Call:
             query += [("watch", "true") if verb == "watch" else ("resourceVersionMatch", "Exact")]
             target = f"{target.partition('?')[0]}?{urlencode(query)}"
             if self.request.verb == "watch":  # clients that prefer protobuf accept JSON too
-                form = f";{_METADATA}{'List' * (verb == 'list')};g=meta.k8s.io;v=v1"
-                accept = "application/json" + form * (_METADATA in asked.header("accept"))
+                form = f";{_METADATA}{'List' if verb == 'list' else ''};g=meta.k8s.io;v=v1"
+                accept = "application/json" + (form if _METADATA in asked.header("accept") else "")
                 fields = [*(e for e in fields if e[0].lower() != "accept"), ("Accept", accept)]
         if asked.upgrade and not self._is_socket_watch:
             fields += [("Connection", "Upgrade"), ("Upgrade", asked.header("upgrade"))]

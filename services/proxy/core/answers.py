@@ -79,7 +79,7 @@ def chase_response(chase: Chase, response: bytes) -> bytes:
         + wire.record(each.rtype, each.ttl_s, each.data)
         for each in records
     ]
-    flags = wire.AUTHORITATIVE | wire.TRUNCATED * header.is_truncated
+    flags = wire.AUTHORITATIVE | (wire.TRUNCATED if header.is_truncated else 0)
     return wire.build_answer(chase.query, header.code, flags, [*chase.records, *upstream_records])
 
 

@@ -263,7 +263,7 @@ def iptables_changes(
         denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
         denies |= chain == "FORWARD" and not all(each.endswith(" -j ACCEPT") for each in lines)
         if chain != "INPUT" and (limits := _egress_limits(listing, pods, openings)):
-            desired, denies = desired + limits * (chain == "FORWARD"), True
+            desired, denies = desired + limits if chain == "FORWARD" else desired, True
     # Rules stay while a chain is open, as it is during `ufw reload`.
     desired = desired if denies or owned else []
     end = _catch_all_index(tags, [bool(_ENDS.match(each)) for each in lines])

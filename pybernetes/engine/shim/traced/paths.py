@@ -85,7 +85,7 @@ def _find(root: Root, thread: Thread, name: Name) -> tuple[bytes, bytes] | None:
     whole = absolute(root, thread, given, directory)
     if name.use in (CREATE, REMOVE):
         whole, follows = whole.rstrip(b"/"), False
-    ending = b"/." if whole.endswith((b"/.", b"/..")) else b"/" * given.endswith(b"/")
+    ending = b"/." if whole.endswith((b"/.", b"/..")) else b"/" if given.endswith(b"/") else b""
     return root.resolve(whole, thread.pid, follow=follows), ending
 
 

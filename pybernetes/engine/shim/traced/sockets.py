@@ -157,4 +157,5 @@ def _shifted(address: bytes, offset: int) -> bytes:
 
 def _with_ip(family: int, address: bytes, ip: bytes) -> bytes:
     place = HOSTS[family]
-    return address[: place.start] + MAPPED * (family == AF_INET6) + ip + address[place.stop :]
+    ip = MAPPED + ip if family == AF_INET6 else ip
+    return address[: place.start] + ip + address[place.stop :]

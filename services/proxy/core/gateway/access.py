@@ -99,7 +99,9 @@ def identity(auth: ExternalAuth, response: Response, routed: Routed) -> Fields:
 def backend_headers(access: Access, headers: Fields, granted: Fields) -> Fields:
     """Return a client's headers without its password, and without an identity that it claims."""
     removed = _copied(access.external) if access.external else []
-    return without(headers, removed + [b"authorization"] * (access.basic is not None)) + granted
+    if access.basic is not None:
+        removed = [*removed, b"authorization"]
+    return without(headers, removed) + granted
 
 
 def _copied(auth: ExternalAuth) -> list[bytes]:

@@ -41,7 +41,7 @@ def response_headers(cors: Cors, request: Request) -> Fields:
 
     values = {
         b"Allow-Origin": origin,
-        b"Allow-Credentials": b"true" * cors.allows_credentials,
+        b"Allow-Credentials": b"true" if cors.allows_credentials else b"",
         b"Allow-Methods": listed(cors.methods, b"access-control-request-method"),
         b"Allow-Headers": listed(cors.headers, b"access-control-request-headers"),
         b"Expose-Headers": cors.exposed_headers.encode(),

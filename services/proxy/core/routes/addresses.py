@@ -183,7 +183,8 @@ def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:
     for port in ports:
         if (number := on_host.get(port.number)) is not None:
             scheme = "https" if port.is_tls else "http"
-            yield f"{scheme}://localhost" + (f":{number}" * (number != _WELL_KNOWN_PORTS[scheme]))
+            suffix = "" if number == _WELL_KNOWN_PORTS[scheme] else f":{number}"
+            yield f"{scheme}://localhost{suffix}"
 
 
 def with_addresses(

@@ -85,7 +85,7 @@ def _basic(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
                 raise Invalid(f"{subject} of auth-secret: {cause}", "InvalidSecret")
             users.setdefault(user, hashed)
     if not users:
-        where = ' in the key "auth"' * (layout == "auth-file")
+        where = ' in the key "auth"' if layout == "auth-file" else ""
         raise Invalid(f"{subject} of auth-secret has no users{where}", "InvalidSecret")
     return BasicAuth(realm, users)
 
@@ -128,7 +128,7 @@ def _auth_url(text: str, destinations: Destinations) -> ExternalAuth:
         target = replace(target, protocol="https" if scheme == "https" else "http")
     return ExternalAuth(
         target=target,
-        authority=host + f":{port}" * bool(port),
+        authority=f"{host}:{port}" if port else host,
         path=path if path.startswith(("/", "$")) else f"/{path}",
     )
 

@@ -146,7 +146,7 @@ def _compile(
     locations = []
     for host, path, is_valid_regex, matching in _paths(ingress, settings, problems):
         if matching is None:
-            status = template.status or 503 * template.is_protected
+            status = template.status or (503 if template.is_protected else 0)
             rule = replace(template, match=ingress_paths.stem(path.path), status=status)
         else:
             rule = forwarding(path.backend, path.path)
