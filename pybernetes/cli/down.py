@@ -22,10 +22,10 @@ def _down(arguments: argparse.Namespace) -> int:
     try:
         saved = load(directory := data_dir(arguments))
     except DisplacedError as error:
-        if not (arguments.purge and error.is_copy):
+        if not (arguments.purge and error.is_duplicate):
             raise
         purge(directory)  # the processes and containers that it names are the original's
-        print("The copy is deleted.")
+        print("The duplicate is deleted.")
         return 0
     if saved is None:
         other = other_users_cluster(arguments) + own_clusters(arguments, ["down"])

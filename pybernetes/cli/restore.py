@@ -28,7 +28,7 @@ def add_command(commands: Commands) -> None:
     mode = restore.add_mutually_exclusive_group().add_argument
     help = "replace the cluster although its control-plane machines still respond; they stop"
     mode("--replace", action="store_true", help=help)
-    help = "make an independent copy with new keys and no other machines, as for a drill"
+    help = "restore for a drill: an independent cluster with new keys and no other machines"
     mode("--copy", action="store_true", help=help)
     add("--runtime", metavar="NAME", help="container runtime (default: as before)")
     add("--stores", metavar="N", type=int, help="number of store members (default: as before)")
@@ -54,7 +54,7 @@ def _restore(arguments: argparse.Namespace) -> int:
             each: value for each in external_etcd.FLAGS if (value := getattr(arguments, each))
         },
         replaces=arguments.replace,
-        is_copy=arguments.copy,
+        is_drill=arguments.copy,
     )
     spec = restoring.restore(data_dir(arguments), request)
     print(f"Restored. {NO_VOLUMES}")

@@ -1,7 +1,7 @@
-"""Data directories that are not where their cluster.json says: moved, copied, or behind a symlink.
+"""Data directories that are not where their cluster.json says: moved, duplicated, or symlinked.
 
 A cluster's bridge, cgroups, sockets and container labels are named after its path. Its pid files
-and pod records would lead a copy to the processes of the original.
+and pod records would lead a duplicate to the processes of the original.
 """
 
 import json
@@ -17,15 +17,15 @@ class DisplacedError(ClusterError):
     """A data directory cannot be used in its new place."""
 
     def __init__(self, directory: Path, recorded: Path, cause: str) -> None:
-        self.is_copy = _have_one_ca(directory, recorded) and not run_dir.locked_by(
+        self.is_duplicate = _have_one_ca(directory, recorded) and not run_dir.locked_by(
             directory / "run"
         )
         new, old = shlex.quote(str(directory)), shlex.quote(str(recorded))
-        if self.is_copy:
+        if self.is_duplicate:
             super().__init__(
-                f"{directory} is a copy of {recorded}, made {cause}. To copy a cluster, run"
+                f"{directory} is a duplicate of {recorded}, made {cause}. To copy a cluster, run"
                 f" `pybernetes save --data-dir {old} FILE` and `pybernetes up --from FILE`;"
-                f" `pybernetes down --purge --data-dir {new}` deletes only this copy"
+                f" `pybernetes down --purge --data-dir {new}` deletes only this duplicate"
             )
         else:
             super().__init__(

@@ -65,7 +65,7 @@ def create(
         spec = _settings(original, name, overrides, backup)
         spec, reservations = _with_addresses(spec, overrides)
         shared = restoring.for_machine(shared, spec, original)
-        keys = takeover.restored_keys(backup.keys, spec, is_copy=False)
+        keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
         report = _rewrite(keys, original, spec)
         ready = relocation.power_off(keys, spec)
         was_there = directory.exists() and load(directory) is None  # it may be a mount point

@@ -25,7 +25,7 @@ class Progress:
     is_replacing: bool = False
     """Whether the data directory has been changed."""
     is_recovery: bool = False
-    is_copy: bool = False
+    is_drill: bool = False
     is_new: bool = False
     """Whether `up --from` is creating the cluster."""
 
@@ -33,7 +33,8 @@ class Progress:
 def read(data_dir: Path) -> Progress | None:
     """Return the record, if there is one."""
     try:
-        return Progress(**json.loads((data_dir / FILE).read_bytes()))
+        record = json.loads((data_dir / FILE).read_bytes())
+        return Progress(**{"is_drill" if x == "is_copy" else x: record[x] for x in record})  # 0.3.0
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, TypeError):  # damaged, so assume the worst
@@ -50,7 +51,7 @@ def refuse_half_restored(data_dir: Path) -> None:
     progress = read(data_dir)
     if progress is not None and progress.is_replacing:
         command = "recover" if progress.is_recovery else f"restore {shlex.quote(progress.archive)}"
-        command += " --copy" if progress.is_copy else ""
+        command += " --copy" if progress.is_drill else ""
         if progress.is_new:
             command = f"up --from {shlex.quote(progress.archive)}"
         raise ClusterError(

@@ -42,7 +42,7 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
         replacing.set_aside(spec.data_dir, replaced_dir)
         spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())
         save(spec)
-        keys = takeover.restored_keys(backup.keys, spec, is_copy=False)
+        keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
         replacing.write_store(spec, replace(backup, keys=keys))
         replacing.finish(spec)
     print(f"Recovered. The previous store data is kept in {replaced_dir}")

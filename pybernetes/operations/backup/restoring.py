@@ -65,7 +65,7 @@ class Request:
     """The ClusterSpec fields that were set by flags."""
     etcd_files: Mapping[str, Path]
     replaces: bool
-    is_copy: bool
+    is_drill: bool
 
 
 def restore(directory: Path, request: Request) -> ClusterSpec:
@@ -76,7 +76,7 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     backup = read(request.location, old)
     original, shared, machines = control_plane.decode(backup.control_plane, directory)
     spec = takeover.restored_spec(replace(original, name=request.name), old, request.given)
-    if request.is_copy:
+    if request.is_drill:
         spec = replace(spec, backup_to="", cluster_id=spec.cluster_id and local.new_cluster_id())
     if spec.machine:
         spec = _as_machine(spec, original, old, machines, request)
@@ -84,19 +84,19 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     spec = _check_and_choose_ports(replace(spec, store_member=spec.machine))
     shared = _shared(shared, spec, original, request)
     others = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
-    if not (request.is_copy or request.replaces):
+    if not (request.is_drill or request.replaces):
         _refuse_responding(others)
     print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
     backup = replace(
-        backup, keys=takeover.restored_keys(backup.keys, spec, is_copy=request.is_copy)
+        backup, keys=takeover.restored_keys(backup.keys, spec, is_drill=request.is_drill)
     )
     with replacing.exclusive(directory):
         if old is not None:
             _refuse_running(old)
         systemd.stop(directory)  # until `up` has given it the backup's settings
         spec = _write(spec, old, shared, backup, request)
-    if request.is_copy:
-        print("This copy has new CAs and keys, and knows no other machine.")
+    if request.is_drill:
+        print("This cluster is a drill: it has new CAs and keys, and knows no other machine.")
     elif others:
         print(replacing.rejoin_advice(spec, peers.describe(others)))
     if original.etcd_servers and not spec.etcd_servers:
@@ -170,7 +170,7 @@ def _refuse_responding(others: Mapping[str, str]) -> None:
         raise ClusterError(
             f"control-plane machines of this cluster still respond: {peers.describe(live_servers)}."
             " Nothing was changed. Add one of:\n"
-            "  --copy     for a drill: an independent copy, which never contacts them\n"
+            "  --copy     for a drill: an independent cluster, which never contacts them\n"
             "  --replace  to stop their control planes, and put the backup in the cluster's place"
         )
 
@@ -195,7 +195,7 @@ def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
 
 def _shared(shared: Shared, spec: ClusterSpec, original: ClusterSpec, request: Request) -> Shared:
     """Return the files and variables to install: those that fit this machine and its store."""
-    shared = for_machine(shared, spec, original, "pki/" if request.is_copy else ETCD_PKI)
+    shared = for_machine(shared, spec, original, "pki/" if request.is_drill else ETCD_PKI)
     content = external_etcd.check(spec, spec, request.etcd_files)
     for name in external_etcd.FLAGS if spec.etcd_servers.startswith("https:") else ():
         shared.files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
@@ -222,7 +222,7 @@ def _write(
     if spec.etcd_servers:
         os.environ.setdefault(VARIABLE, spec.transport)  # ngh2 may not be installed
         asyncio.run(_load_etcd(spec, shared, backup, earlier))
-    run = Progress(earlier.id, request.location, is_replacing=True, is_copy=request.is_copy)
+    run = Progress(earlier.id, request.location, is_replacing=True, is_drill=request.is_drill)
     progress.write(spec.data_dir, run)
     sync_directory(spec.data_dir)
     if old is not None:

@@ -98,13 +98,13 @@ def new_epoch(spec: ClusterSpec, specs: Iterable[ClusterSpec], now_s: float) -> 
     )
 
 
-def restored_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_copy: bool) -> list[KeyValue]:
-    """Return the keys that a restored cluster starts with. A copy omits the other machines."""
-    dropped = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS if is_copy else OLD_SERVER_KEYS
+def restored_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_drill: bool) -> list[KeyValue]:
+    """Return the keys that a restored cluster starts with. A drill omits the other machines."""
+    dropped = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS if is_drill else OLD_SERVER_KEYS
     local_node_keys = {
         NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)
     }
-    forgets_nodes = is_copy and not spec.has_simulated
+    forgets_nodes = is_drill and not spec.has_simulated
     return [
         each
         for each in keys

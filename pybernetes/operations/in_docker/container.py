@@ -38,7 +38,7 @@ HOST_FILES = f"{VOLUME}/host"
 ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
 """Matches the container's data directory in paths that also exist on the host."""
 ORIGIN = "origin"
-"""The file with the data directory's own path, by which a copy of it is recognised."""
+"""The file with the data directory's own path, by which a duplicate is recognised."""
 MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
 """For `modprobe`. Unlike --volume, it fails if the engine's host lacks the directory."""
 
@@ -261,7 +261,7 @@ def of(directory: Path) -> Container:
         original = origin / data_dirs.IN_DOCKER
         if not original.samefile(file) and container.name in original.read_text():
             raise ClusterError(
-                f"{directory} is a copy of {origin}, and the data of both is in one Docker volume;"
-                " delete the copy with `rm -r`"
+                f"{directory} is a duplicate of {origin}, and the data of both is in one Docker volume;"
+                " delete the duplicate with `rm -r`"
             )
     return container

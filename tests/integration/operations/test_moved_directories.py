@@ -51,7 +51,7 @@ def test_a_copy_leaves_its_original_alone_and_a_moved_cluster_keeps_its_data(
         original = stopped_writer(stack, tmp_path / "original", "process")
         hot = copied(stack, original, tmp_path / "hot")
         for command in (["up"], ["down"], ["save", tmp_path / "saved"]):
-            with pytest.raises(AssertionError, match=f"is a copy of {tmp_path}/original"):
+            with pytest.raises(AssertionError, match=f"is a duplicate of {tmp_path}/original"):
                 hot.run(*command)
         hot.run("down", "--purge")
         assert original.shell("cat /data/note") == "first"

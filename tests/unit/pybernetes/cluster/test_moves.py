@@ -31,7 +31,7 @@ def test_settings_follow_the_files_of_a_moved_directory(tmp_path: Path) -> None:
 @pytest.mark.parametrize("file", TIES)
 def test_a_directory_with_processes_or_containers_keeps_its_path(tmp_path: Path, file: str) -> None:
     old = tied(tmp_path / "a", file)
-    with pytest.raises(DisplacedError, match="is a copy of"):
+    with pytest.raises(DisplacedError, match="is a duplicate of"):
         load(shutil.copytree(old, tmp_path / "copy"))
     with pytest.raises(DisplacedError, match="was moved from"):
         load(new := old.rename(tmp_path / "b"))
@@ -49,6 +49,6 @@ def test_a_new_cluster_at_the_old_place_is_not_taken_for_the_original(tmp_path: 
 def test_the_directory_of_a_cluster_in_docker_can_be_moved_but_not_copied(tmp_path: Path) -> None:
     (original := container.of(tmp_path / "a")).save()
     copy = shutil.copytree(original.directory, tmp_path / "copy")
-    with pytest.raises(ClusterError, match="is a copy of"):
+    with pytest.raises(ClusterError, match="is a duplicate of"):
         container.of(copy)
     assert container.of(original.directory.rename(tmp_path / "b")).name == original.name

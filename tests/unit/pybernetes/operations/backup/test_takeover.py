@@ -78,7 +78,7 @@ def test_restore_drops_old_api_servers_and_copy_mode_also_drops_other_nodes():
     others = [b"/registry/nodes/ab", b"/registry/secrets/kube-system/pybernetes-machines"]
     servers = [b"/registry/masterleases/10.0.0.2", b"/registry/endpoints/default/kubernetes"]
     keys = [KeyValue(key=key) for key in (*retained, *others, *servers)]
-    assert [item.key for item in takeover.restored_keys(keys, SPEC, is_copy=True)] == retained
+    assert [item.key for item in takeover.restored_keys(keys, SPEC, is_drill=True)] == retained
     assert [
-        item.key for item in takeover.restored_keys(keys, SPEC, is_copy=False)
+        item.key for item in takeover.restored_keys(keys, SPEC, is_drill=False)
     ] == retained + others
