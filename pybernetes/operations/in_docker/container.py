@@ -261,7 +261,7 @@ def of(directory: Path) -> Container:
         original = origin / data_dirs.IN_DOCKER
         if not original.samefile(file) and container.name in original.read_text():
             raise ClusterError(
-                f"{directory} is a duplicate of {origin}, and the data of both is in one Docker volume;"
-                " delete the duplicate with `rm -r`"
+                f"{directory} is a duplicate of {origin}, and the data of both is in one Docker"
+                " volume; delete the duplicate with `rm -r`"
             )
     return container
