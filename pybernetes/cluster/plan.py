@@ -98,17 +98,12 @@ class Process:
 
 def listeners(spec: ClusterSpec) -> list[str]:
     """Return the names of all listeners that need an allocated port."""
-    kinds = ("", "-peer", METRICS_SUFFIX)
-    stores = [f"store-{i}{kind}" for i in _count(spec.stores) for kind in kinds]
+    stores = [f"store-{i}{x}" for i in _count(spec.stores) for x in ("", "-peer", METRICS_SUFFIX)]
     nodes = [f"node-{i}" for i in _count(spec.node_slots)]
     optional = [SIMULATED] if spec.has_simulated else []
     optional += [AUTOSCALER] if spec.has_autoscaler else []
-    control_plane = [
-        "apiserver-grpc",
-        "scheduler",
-        "controller",
-        *([MACHINE] if spec.machine else []),
-    ]
+    control_plane = ["apiserver-grpc", "scheduler", "controller"]
+    control_plane += [MACHINE] if spec.machine else []
     services = ([] if spec.worker else control_plane) + ([] if spec.is_loopback_only else ["proxy"])
     return [*stores, *services, *nodes, *optional]
 
