@@ -23,6 +23,7 @@ from pybernetes.primitives.dataclass import dataclass
 SKIP_PREFIX = "missing: "
 PROBE_S = 60.0
 DEBIAN_GOPATH = Path("/usr/share/gocode")
+CNI_PLUGINS = Path("/usr/lib/cni")
 POSTGRESQL = Path("/usr/lib/postgresql")
 GRPC_JS = Path(__file__).parents[2] / "examples/grpc/node/node_modules/@grpc/grpc-js"
 AXE = Path(__file__).parents[2] / "tools/console/node_modules/axe-core/axe.min.js"
@@ -196,6 +197,13 @@ REQUIREMENTS = {
     "kube-controller-manager": Requirement(
         advice="set KUBE_CONTROLLER_MANAGER to a kube-controller-manager binary",
         check=lambda: bool(kube_program("kube-controller-manager")),
+        required_in_ci=False,
+    ),
+    "kubelet": Requirement(
+        "containernetworking-plugins",
+        "set KUBELET to a kubelet binary, with Kubernetes' other programs beside it",
+        check=lambda: bool(kube_program("kubelet")) and CNI_PLUGINS.is_dir(),
+        implies=("containerd", "etcd", "kubectl", "ip", "nft", "iptables", "cgroup-v1"),
         required_in_ci=False,
     ),
     "kube-scheduler": Requirement(

@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import os
 import re
 import shutil
 import sys
@@ -13,11 +14,13 @@ import uvloop
 
 from tests.support import kube_apiserver
 from tests.support.api_differential import compare as api
+from tests.support.node_differential import compare as node
+from tests.support.requirements import CNI_PLUGINS, kube_program
 
 from . import cluster, histories
 from .compare import Comparison
 
-PARTS = ("api", "controllers")
+PARTS = ("api", "controllers", "node")
 CONCURRENCY = 60
 """Histories spend most of their time waiting for timers."""
 
@@ -49,14 +52,23 @@ async def run(
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("seeds", help="seeds and ranges of them: 1-100,250")
-    parser.add_argument("--of", nargs="+", choices=PARTS, default=PARTS, help="what to compare")
+    parser.add_argument(
+        "--of", nargs="+", choices=PARTS, help="what to compare (default: all that can)"
+    )
     parser.add_argument("--no-shrink", action="store_true", help="print whole histories")
     parser.add_argument("--logs", type=Path, help="a new directory in which to keep the logs")
+    parser.add_argument("--attempts", type=int, default=node.ATTEMPTS, help="for the node")
+    parser.add_argument("--bin", type=Path, help="for the node: another release's directory bin/")
     arguments = parser.parse_args()
     if not re.fullmatch(r"\d+(-\d+)?(,\d+(-\d+)?)*", arguments.seeds):
         parser.error(f"not seeds: {arguments.seeds}")
-    if not (kube_apiserver.controller_manager() and shutil.which("etcd")):
+    parts = arguments.of or PARTS[:2]
+    if {*parts} - {"node"} and not (kube_apiserver.controller_manager() and shutil.which("etcd")):
         parser.error("install etcd, and set KUBE_CONTROLLER_MANAGER to a kube-controller-manager")
+    if os.geteuid() == 0 and kube_program("kubelet") and CNI_PLUGINS.is_dir():
+        parts = arguments.of or PARTS
+    elif "node" in parts:
+        parser.error("as root, install containerd and containernetworking-plugins, and set KUBELET")
     ranges = (part.split("-") for part in arguments.seeds.split(","))
     seeds = [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
 
@@ -67,9 +79,12 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as scratch:
         directory = arguments.logs or Path(scratch)
         failed, shrinks = 0, not arguments.no_shrink
-        for part in arguments.of:
+        for part in parts:
             job = (seeds, directory / part, report, shrinks)
-            count = api.run(*job) if part == "api" else uvloop.run(run(*job))
+            if part == "node":
+                count = node.run(*job[:3], arguments.attempts, arguments.bin)
+            else:
+                count = api.run(*job) if part == "api" else uvloop.run(run(*job))
             report(f"{part}: {len(seeds)} seeds, {count} differ")
             failed += count
     return int(failed > 0)

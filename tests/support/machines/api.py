@@ -2,12 +2,17 @@
 
 import ssl
 import sys
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager
+from functools import cache
+from http.client import HTTPResponse, HTTPSConnection
+from pathlib import Path
 from typing import Any
 
 import aiohttp
 import orjson
+
+from pybernetes.component.tls import TlsFiles, client_ssl_context
 
 from .machine import Machine
 
@@ -63,6 +68,33 @@ async def connect(machine: Machine) -> AsyncIterator[Api]:
     connector = aiohttp.TCPConnector(ssl=tls, limit=0, enable_cleanup_closed=aborts)
     async with aiohttp.ClientSession(connector=connector) as http:
         yield Api(http)
+
+
+@contextmanager
+def local_response(
+    machine: Machine, method: str, path: str, body: Any = None
+) -> Iterator[HTTPResponse]:
+    """Ask the API server on a machine's loopback, from any thread. A PATCH is a strategic merge."""
+    tls = _admin_context(machine.data_dir / "pki")
+    with closing(HTTPSConnection("127.0.0.1", API_PORT, context=tls)) as connection:
+        machine.call(connection.connect)
+        media = (
+            "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
+        )
+        connection.request(method, path, body and orjson.dumps(body), {"Content-Type": media})
+        with connection.getresponse() as response:
+            yield response
+
+
+def local_request(machine: Machine, method: str, path: str, body: Any = None) -> tuple[int, bytes]:
+    """Return the status and the body of `local_response`."""
+    with local_response(machine, method, path, body) as response:
+        return response.status, response.read()
+
+
+@cache
+def _admin_context(pki: Path) -> ssl.SSLContext:
+    return client_ssl_context(TlsFiles(pki / "ca.crt", pki / "admin.crt", pki / "admin.key"))
 
 
 def _url(machine: Machine, path: str) -> str:

@@ -13,6 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Self, TypeVar
 
+from .kubernetes_machine import KubernetesMachine
 from .machine import BIN, LOG_LINES, Machine
 from .router import Port, Router
 from .systemd_machine import SystemdMachine
@@ -52,6 +53,10 @@ class Lab:
     def add_with_systemd(self, name: str, subnet: int = 0) -> SystemdMachine:
         """Boot a new machine, with systemd as its process 1."""
         return self._boot(SystemdMachine, name, Port(subnet, FIRST_HOST + len(self.machines)))
+
+    def add_with_kubernetes(self, name: str) -> KubernetesMachine:
+        """Boot a new machine that can run Kubernetes itself."""
+        return self._boot(KubernetesMachine, name, Port(0, FIRST_HOST + len(self.machines)))
 
     def replace(self, old: Machine, name: str) -> Machine:
         """Boot a new machine, with an empty disk, at the address of one that is off."""
