@@ -28,7 +28,7 @@ from pybernetes.rules import cluster_ips
 
 from .env_files import value_of
 
-REFERENCE = re.compile(r"\$(\$|\(([^()]*)\))")
+REFERENCE = re.compile(r"\$(\$|\(([^)]*)\))")
 SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.+)'\]$")
 RESOURCE = re.compile(r"^(limits|requests)\.(cpu|memory|ephemeral-storage|hugepages-.+)$")
 DEFAULTED_LIMITS = ("cpu", "memory", "ephemeral-storage")
@@ -122,7 +122,8 @@ def expand(text: str, variables: Mapping[str, str], subject: str = "a value") ->
         return value
 
     too_long = f"{subject} expands to more than {EXPANDED_MAX >> 10} KiB"
-    expanded = REFERENCE.sub(replacement, text)
+    head, bracket, tail = text.rpartition(")")  # each `$(` in the tail would be searched to the end
+    expanded = REFERENCE.sub(replacement, head + bracket) + tail.replace("$$", "$")
     if growth > 0 and len(expanded) > EXPANDED_MAX:
         raise ConfigError(too_long)
     return expanded

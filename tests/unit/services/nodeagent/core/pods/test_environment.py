@@ -1,5 +1,6 @@
 """A container's environment variables and hostname."""
 
+from itertools import product
 from typing import Any
 
 import msgspec
@@ -33,6 +34,22 @@ def variables(subject: Pod, references: References = OBJECTS) -> dict[str, str]:
 
 def test_variable_references_are_expanded_escaped_or_kept() -> None:
     assert expand("$(A)-$(B)-$$(A)", {"A": "1"}) == "1-$(B)-$(A)"
+
+
+def expanded_by_character(text: str) -> str:
+    """The documented rule, for the variable A."""
+    if text.startswith("$$"):
+        return "$" + expanded_by_character(text[2:])
+    if text.startswith("$(") and ")" in text:
+        reference, _, rest = text.partition(")")
+        return ("1" if reference == "$(A" else f"{reference})") + expanded_by_character(rest)
+    return text and text[0] + expanded_by_character(text[1:])
+
+
+def test_a_reference_ends_at_the_first_closing_bracket() -> None:
+    assert expand("$(seq $(A)) $(( $$ + 1 )) $$", {"A": "1"}) == "$(seq $(A)) $(( $$ + 1 )) $"
+    for text in map("".join, product("$()A", repeat=6)):
+        assert expand(text, {"A": "1"}) == expanded_by_character(text), text
 
 
 def test_variables_come_from_config_maps_secrets_and_field_refs() -> None:
