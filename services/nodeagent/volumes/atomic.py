@@ -13,7 +13,7 @@ from collections.abc import Iterable, Set
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
-from pybernetes.engine.host.privileges import is_root
+from pybernetes.engine.host.privileges import is_host_root, is_root
 
 from ..core.volumes.kinds import File
 from .ownership import set_group
@@ -73,9 +73,9 @@ def _write(target: Path, files: Iterable[File]) -> None:
 def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:
     """Create the top-level symlinks, and remove old and unfinished versions."""
     for name in sorted(top_names):
-        if not (directory / name).is_symlink():
+        if not os.path.lexists(directory / name):  # as in the kubelet, a mount point hides a key
             (directory / name).symlink_to(Path(DATA) / name)
-            if owner := is_root() and (target / name).stat().st_uid:  # for fs.protected_symlinks
+            if owner := is_host_root() and (target / name).stat().st_uid:  # fs.protected_symlinks
                 os.lchown(directory / name, owner, -1)
     for path in directory.iterdir():
         if path.name in top_names or path.name in (DATA, target.name):

@@ -79,7 +79,9 @@ def _prepare(
                 directory = memory.folder(root.parents[1], root.name) / directory.name
             if not content.error:
                 directory.mkdir(parents=True, exist_ok=True)
-                directory.chmod(atomic.DIRECTORY_MODE)  # whatever the umask
+                # As in the kubelet, whose mount is read-only too. A tmpfs has the sticky bit.
+                directory.chmod(0o1777 if in_memory else 0o777)
+                ownership.set_group(directory, group, read_only=True, deep=False)
                 atomic.write(directory, files, group)
             elif not (directory / atomic.DATA).is_symlink():
                 raise ConfigError(content.error)

@@ -18,12 +18,12 @@ DIRECTORY_BITS = stat.S_ISGID | 0o110
 """Extra mode bits for directories; setgid makes new files inherit the group."""
 
 
-def set_group(path: Path, group: int | None, *, read_only: bool = False) -> None:
+def set_group(path: Path, group: int | None, *, read_only: bool = False, deep: bool = True) -> None:
     """Set the group of a tree; the root comes last, because it marks the tree as done."""
     if group is None or not is_root():
         return
     group, mode = nearest_gid(group), READ_BITS if read_only else WRITE_BITS
-    if path.is_dir():
+    if deep and path.is_dir():
         for _, names, files, directory in os.fwalk(path, topdown=False):
             for name in (*files, *names):
                 _set_entry_group(name, directory, group, mode)
