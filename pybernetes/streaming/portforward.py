@@ -136,6 +136,8 @@ class PortForward:
                 await error.write(message.encode())
             await data.end()
             await error.end()
+            while await data.read():  # the rest of an upload would block the whole session
+                continue
         except Disconnected as error_:
             log.debug("connection aborted", why=str(error_))
 
