@@ -7,7 +7,7 @@ from .libc import call, checked, libc
 
 SET_PDEATHSIG, SET_DUMPABLE, SET_KEEPCAPS, SET_SECCOMP = 1, 4, 8, 22
 CAPBSET_READ, CAPBSET_DROP, SET_SECUREBITS = 23, 24, 28
-SET_CHILD_SUBREAPER, SET_NO_NEW_PRIVS = 36, 38
+SET_NAME, SET_CHILD_SUBREAPER, SET_NO_NEW_PRIVS = 15, 36, 38
 SECCOMP_MODE_FILTER = 2
 INSTRUCTION_BYTES = 8
 
@@ -21,6 +21,11 @@ class _Filter(ctypes.Structure):
 def prctl(option: int, value: int = 1) -> int:
     """Read or change a setting."""
     return call("prctl", option, value, 0, 0, 0)
+
+
+def set_name(name: str) -> None:
+    """Set the short name that `ps` shows, of which the kernel keeps 15 bytes."""
+    libc.prctl(SET_NAME, name.encode(), 0, 0, 0)
 
 
 def die_with_parent() -> None:

@@ -7,9 +7,8 @@ from pathlib import Path
 
 from . import IS_LINUX
 from .libc import libc
+from .prctl import set_name
 
-_PR_SET_NAME = 15
-_NAME_BYTES_MAX = 15
 _ARG_START, _ARG_END, _ENV_END = 45, 46, 48
 """Indices of /proc/PID/stat fields, counted after the command name. Source: proc(5)."""
 
@@ -27,7 +26,7 @@ def set_process_title(name: str, command: str) -> None:
     for variable, value in os.environb.items():
         if variable:  # exec allows an empty name, and putenv does not
             os.putenv(variable, value)
-    libc.prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX], 0, 0, 0)
+    set_name(name)
     if (memory := _argument_memory()) is None:
         return
     start, end, last = memory

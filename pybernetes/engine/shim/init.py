@@ -88,9 +88,16 @@ def apply_identity(spec: Spec, userns: int | None) -> Mapping[str, str]:
     """Switch to the container's user, directory and restrictions; return its environment."""
     spec = identity.resolved(spec)
     has_own_ids = identity.has_own_ids(spec)
+    directory = spec.working_dir or "/"
+    if spec.layers and spec.mode.has_namespaces:  # as in runc, the user needs no access to it
+        with suppress(PermissionError):
+            os.chdir(directory)
+            os.getcwd()  # fails if a link in /proc has led out of the root
+            directory = ""
     confine.confine(spec, has_own_ids=has_own_ids)
     identity.take(spec, userns)
-    os.chdir(spec.working_dir or "/")
+    if directory:
+        os.chdir(directory)
     prctl.die_with_parent()  # again, because changing the user clears it
     confine.finish(spec, has_own_ids=has_own_ids)
     return spec.env

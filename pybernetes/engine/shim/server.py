@@ -16,6 +16,7 @@ import sys
 from contextlib import suppress
 from typing import Any
 
+from pybernetes.linux import prctl
 from pybernetes.linux.libc import libc
 
 from ..spec import describe
@@ -34,6 +35,7 @@ def serve() -> int:
     """Fork a child for each request, until the client closes the control socket."""
     control = socket.socket(fileno=os.dup(0))
     os.chdir("/")
+    prctl.set_name("pybernetes-shim")
     if not host.can_isolate():
         os.write(
             2, b"namespaces are not allowed here: containers can read all files of this user\n"

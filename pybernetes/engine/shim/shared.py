@@ -58,6 +58,7 @@ def pause(client: socket.socket) -> int:
     pid = os.fork()
     if pid == 0:
         client.close()
+        prctl.set_name("pause")
         prctl.die_with_parent()
         drop_privileges()
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps adopted orphans

@@ -147,3 +147,16 @@ async def test_unavailable_image_reports_the_reason(
     with pytest.raises(StartError, match=message) as error:
         await bench.runtime.start_container(bench.uid, config)
     assert error.value.reason == reason
+
+
+async def test_a_user_needs_no_access_to_its_working_directory(
+    bench: Bench, registry: ImageRegistry
+) -> None:
+    registry.logins, registry.uses_token_auth = set(), False
+    built = image(busybox(), layer(folder("private", 0o700)), User="7", WorkingDir="/private")
+    name = registry.add(f"team/{uuid.uuid4().hex}:1", built)
+    await bench.sandbox()
+    config = ContainerConfig(name="main", attempt=0, image=name, command=["/bin/sh", "-c", "pwd"])
+    await bench.runtime.start_container(bench.uid, config)
+    lines = bench.runtime.logs(bench.uid, "main", 0, follow=True)
+    assert [line.text async for line in lines] == [b"/private\n"]
