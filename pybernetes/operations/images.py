@@ -20,8 +20,11 @@ from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.services.nodeagent.node.runtimes import auto_choice
-from pybernetes.services.nodeagent.runtime.detect import START_TIMEOUT_S, detect_runtime
+from pybernetes.services.nodeagent.runtime.detect import (
+    START_TIMEOUT_S,
+    auto_choice,
+    detect_runtime,
+)
 
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""

@@ -37,6 +37,7 @@ from pybernetes.linux.mounting import (
 from ..spec import Mount, Spec, StartError
 from . import host
 from .pseudo import (
+    CGROUPS,
     cgroup_mounts,
     devices,
     host_devices,
@@ -66,8 +67,8 @@ def make_root(spec: Spec) -> None:
     volumes = [
         (each.target, volume(each, spec)) for each in (*shared_etc(spec), *spec.mounts_in_order())
     ]
-    is_root, mounted = spec.mode.is_host_root, below("/")
-    is_on_host = not spec.layers
+    is_root, is_on_host = spec.mode.is_host_root, not spec.layers
+    mounted = below("/" if is_on_host else CGROUPS)  # every pod adds some
     extra_devices = host_devices() if spec.privileged and is_root else []
     trees = {"/dev/shm": copy_mount(spec.shm)} if spec.shm else {}
     change("/", MS_REC | MS_PRIVATE)

@@ -1,12 +1,9 @@
 """Selects a node's runtime. Docker's client takes 100 ms to import, so it loads only if used."""
 
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux import IS_LINUX
 from pybernetes.logs import get_logger
 from pybernetes.uninterrupted import in_thread
@@ -15,8 +12,8 @@ from ..cgroups.pods import PodGroups, open_groups
 from ..config import Config
 from ..core.node.settings import Settings
 from ..host import log_links
-from ..runtime.choice import RuntimeChoice, record_runtime, recorded_runtime
-from ..runtime.detect import DETECT_TIMEOUT_S, START_TIMEOUT_S, detect_runtime
+from ..runtime.choice import recorded_runtime
+from ..runtime.detect import CHOICE, START_TIMEOUT_S, auto_choice, detect_runtime
 from ..runtime.protocol import ContainerRuntime, EndPods, remove_pods
 from ..volumes import files as volumes
 from .settings import read
@@ -24,9 +21,6 @@ from .stopping import stop_pods
 
 if IS_LINUX:  # not on demand, so that a supervisor preloads it
     from ..runtime.process import runtime as process
-
-CHOICE: Final = "auto-runtime"
-"""A legacy file in the node's data directory, with a boot ID and the runtime of its pods."""
 
 log = get_logger("runtime")
 
@@ -57,22 +51,6 @@ async def choose(
     raise ValueError(f'--runtime: Unsupported value: "{config.runtime}"')
 
 
-async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
-    """Resolve `auto` for a node; the choice is made once per image store.
-
-    Another runtime would see neither the loaded images nor the node's containers.
-    """
-    inherited = _inherited(data_dir)
-    if (choice := recorded_runtime(image_store)) is None:
-        timeout_s = START_TIMEOUT_S if is_root() else DETECT_TIMEOUT_S
-        choice = inherited or await detect_runtime(timeout_s)
-        try:
-            choice = await in_thread(record_runtime, image_store, choice)
-        except OSError as error:  # a node must start on a full disk, to evict pods
-            log.warning("cannot save the chosen runtime", why=str(error))
-    return inherited or choice
-
-
 async def cleanup(config: Config, clock: Clock) -> None:
     """Kill and remove all pods of this node."""
     await _end_pods(config, clock, remove_pods)
@@ -100,15 +78,6 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
         await cri.cleanup(config, clock, end_pods)
     await in_thread(open_groups(config, read(config.config)).remove_all)
     (config.data_dir / CHOICE).unlink(missing_ok=True)
-
-
-def _inherited(data_dir: Path) -> RuntimeChoice | None:
-    """Return an older release's choice, except rootless Docker, which never worked."""
-    with suppress(FileNotFoundError):
-        runtime = (data_dir / CHOICE).read_text().partition(" ")[2]
-        if runtime == "process" or (runtime == "docker" and is_root()):
-            return RuntimeChoice(runtime, "the cluster used it before the upgrade")
-    return None
 
 
 async def _needs_docker_cleanup(config: Config) -> bool:

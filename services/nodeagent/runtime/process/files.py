@@ -90,7 +90,10 @@ class PodFiles:
         if not content or not _is_of_this_boot(content):
             return None
         mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
-        if not all(os.path.ismount(path) for path in mount_points if path):
+        try:  # `ismount` would take ten times as long
+            if os.stat(self.path).st_dev in [os.stat(x).st_dev for x in mount_points if x]:
+                return None
+        except FileNotFoundError:
             return None
         return None if content.get("pause") and not self.pause_pids() else content
 

@@ -7,14 +7,13 @@ from contextlib import asynccontextmanager
 import pytest
 from aiohttp import web
 
-from pybernetes.services.nodeagent.node.runtimes import CHOICE, auto_choice
 from pybernetes.services.nodeagent.runtime.choice import (
     RECORD,
     RuntimeChoice,
     record_runtime,
     recorded_runtime,
 )
-from pybernetes.services.nodeagent.runtime.detect import detect_runtime
+from pybernetes.services.nodeagent.runtime.detect import CHOICE, auto_choice, detect_runtime
 from pybernetes.services.nodeagent.runtime.docker.engine import connect
 
 DOCKER = RuntimeChoice("docker", "Docker runs", engine_answered=True)
