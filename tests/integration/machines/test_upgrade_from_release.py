@@ -15,6 +15,7 @@ import pytest
 import yaml
 
 from pybernetes.operations.activity import REPORT
+from tests.support.gvisor import AS_NOBODY
 from tests.support.machines.clusters import (
     IMAGE,
     RUNTIME,
@@ -27,6 +28,7 @@ from tests.support.machines.endpoints import Endpoint
 from tests.support.paths import ROOT
 from tests.support.rootless_user import rootless_user
 from tests.support.sample_kinds import sample_kinds
+from tests.support.unprivileged import IMITATED
 from tests.support.volume_snapshots import claim, crds, snapshot
 from tests.support.waiting import until
 
@@ -345,6 +347,34 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, relea
             run("up", "--from", saved)
             assert_is_whole("copied")
             run("down", "--purge")
+
+
+@pytest.mark.parametrize("mode", ["root", "user", "traced"])
+def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, mode):
+    machine = lab.add("one")
+    script = "echo mine >/tmp/file; trap 'exit 7' TERM; echo started; sleep 3600 & wait"
+    with rootless_user() as user:
+        prefix = {
+            "root": (),
+            "user": ("unshare", "--mount-proc", *user.prefix),
+            "traced": (*IMITATED, *AS_NOBODY, *user.prefix[user.prefix.index("env") :]),
+        }[mode]
+        machine.kubeconfig = user.home / "data/kubeconfig" if prefix else machine.kubeconfig
+        (image := user.home / "busybox.tar").write_bytes(busybox_archive())
+        for command in (("up", "--images=always"), ("load", image)):
+            machine.run(*prefix, install(SIXTH) / "pybernetes", *command)
+        machine.kubectl(
+            "run", "old", f"--image={IMAGE}", "--restart=Never", "--", "sh", "-c", script
+        )
+        until(lambda: machine.attempt("kubectl", "logs", "old").stdout, "started\n")
+        look = ("exec", "old", "--", "sh", "-c", "cat /tmp/file; id -u; hostname; ls /")
+        before = machine.kubectl(*look)
+
+        assert "The package has changed" in machine.run(*prefix, machine.bin / "pybernetes", "up")
+        assert (machine.kubectl(*look), before.split()[:2]) == (before, ["mine", "0"])
+        machine.kubectl("patch", "pod/old", "-p", '{"spec": {"activeDeadlineSeconds": 1}}')
+        machine.kubectl("wait", "pod/old", "--for=jsonpath={..terminated.exitCode}=7")
+        machine.run(*prefix, machine.bin / "pybernetes", "down", "--purge")
 
 
 def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
