@@ -131,7 +131,7 @@ async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart
         if first is grpc.aio.EOF:
             raise Internal("the node agent closed the session before it started")
         if first.exit.error:
-            raise Internal(f"unable to upgrade connection: {first.exit.error}")
+            raise Internal(first.exit.error)
         has_started = True
     except TimeoutError:
         raise Timeout("timed out waiting for the node agent to start the session") from None

@@ -19,6 +19,7 @@ from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_secrets import logins_of
 from ..core.pods import environment as env
+from ..core.pods.admission import needs_affinity_check, selects
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import identity_of, is_strict
 from ..core.pods.observed import UNKNOWN_CODE, Observed
@@ -30,7 +31,7 @@ from ..core.pods.resize import (
     with_effective_resources,
 )
 from ..core.pods.resolver import resolver_of
-from ..core.pods.restarts import Backoff, restarts
+from ..core.pods.restarts import NOT_MOUNTED, Backoff, restarts
 from ..core.pods.security import is_privileged, security_of
 from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
@@ -41,6 +42,7 @@ from ..runtime.protocol import (
     BoundMount,
     ContainerConfig,
     ContainerRuntime,
+    Rejected,
     SandboxConfig,
     StartError,
 )
@@ -93,6 +95,7 @@ class PodActions:
         """Create the pod's devices, cgroup and network. Raises StartError or Rejected."""
         uid = pod.metadata.uid
         spec = pod.spec
+        await self._check_affinity(pod)
         await self.devices.allocate(pod)
         try:
             await self.devices.prepare(pod)
@@ -141,6 +144,14 @@ class PodActions:
             )
         )
 
+    async def _check_affinity(self, pod: Pod) -> None:
+        """Raise Rejected if a pod that has bypassed the scheduler selects other nodes."""
+        if needs_affinity_check(pod):
+            node = (await self.references.node(self.config.node_name)).metadata
+            if not selects(pod, node):
+                text = "node(s) didn't match Pod's node affinity/selector"
+                raise Rejected(f"Predicate NodeAffinity failed: {text}", "NodeAffinity")
+
     async def _handler(self, runtime_class: str | None) -> str:
         """Return the runtime handler of a RuntimeClass. Raises StartError."""
         if not runtime_class:
@@ -160,25 +171,30 @@ class PodActions:
         """Start a container. Raises StartError with the waiting reason for its status."""
         container = _container(pod, step.name)
         references = await self.references.read(pod, fresh=step.attempt == 0)
+        emitted: set[str] = set()
+
+        def emit(reason: str, message: str) -> None:
+            if reason not in emitted or reason != "Created":
+                type_ = "Normal" if reason in ("Pulling", "Pulled", "Created") else "Warning"
+                self.event(pod, container.name, type_, reason, message)
+            emitted.add(reason)
+
         try:
             async with self.prober.freezer.changing(pod.metadata.uid):  # as by `fsGroup`
                 config = await self._config_of(pod, container, step.attempt, references, ip)
         except env.NotMounted as error:
-            raise StartError("ContainerCreating", str(error), event="FailedMount") from error
-        except env.ConfigError as error:
+            raise StartError(NOT_MOUNTED, str(error), event="FailedMount") from error
+        except env.ConfigError as error:  # as in the kubelet, the image does not wait for that
+            await self.runtime.pull(self._image_config(pod, container, references), emit)
             raise StartError("CreateContainerConfigError", str(error)) from error
-
-        emitted: set[str] = set()
-
-        def emit(reason: str, message: str) -> None:
-            emitted.add(reason)
-            type_ = "Normal" if reason in ("Pulling", "Pulled", "Created") else "Warning"
-            self.event(pod, container.name, type_, reason, message)
-
-        async with self.prober.freezer.changing(pod.metadata.uid):
-            await self.runtime.start_container(pod.metadata.uid, config, emit)
-        if "Created" not in emitted:
-            emit("Created", "Container created")
+        try:
+            async with self.prober.freezer.changing(pod.metadata.uid):
+                await self.runtime.start_container(pod.metadata.uid, config, emit)
+        except StartError as error:
+            if error.reason == "RunContainerError":
+                emit("Created", "Container created")
+            raise
+        emit("Created", "Container created")
         self.event(pod, container.name, "Normal", "Started", "Container started")
         hook = container.lifecycle.post_start if container.lifecycle else None
         if hook is not None and not await self._hook(pod, container, "PostStartHook", hook, ip):
@@ -189,6 +205,9 @@ class PodActions:
         self, pod: Pod, container: Container, attempt: int, references: env.References, ip: str
     ) -> ContainerConfig:
         """Mount a container's volumes and return its runtime config. Raises ConfigError."""
+        target = target_of(pod, container.name)
+        if target and (await self.runtime.inspect(pod.metadata.uid)).newest(target) is None:
+            raise env.ConfigError(f"unable to find target container {target}")
         files = await in_thread(env_files.read, self.pod_dir(pod), container)
         references = replace(references, files=files)
         variables = env.environment(pod, container, references, self.config.node_ip, ip)
@@ -202,11 +221,9 @@ class PodActions:
             await in_thread(mount_points.create, points)
         command, arguments = env.command(container, variables)
         identity, effective = identity_of(pod, container), with_effective_resources(pod)
-        return ContainerConfig(
-            name=container.name,
+        return replace(
+            self._image_config(pod, container, references),
             attempt=attempt,
-            image=container.image,
-            pull_policy=container.image_pull_policy,
             command=command,
             args=arguments,
             env={**edits.default_env, **variables, **edits.env},
@@ -223,13 +240,25 @@ class PodActions:
             tty=container.tty,
             stdin=container.stdin,
             stdin_once=container.stdin_once,
-            target=target_of(pod, container.name),
+            target=target,
             limits=limits_of(effective, _container(effective, container.name)),
             oom_score=oom_score(pod, container, self.groups.capacity_bytes),
             security=security_of(pod, container, seccomp_default=self.seccomp_default),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
-            logins=logins_of(self._pull_secrets(pod, references)),
             log_link=log_links.link_of(self.config.data_dir, pod.metadata, container.name, attempt),
+        )
+
+    def _image_config(
+        self, pod: Pod, container: Container, references: env.References
+    ) -> ContainerConfig:
+        """Return the part of a container's config that selects its image."""
+        return ContainerConfig(
+            name=container.name,
+            attempt=0,
+            image=container.image,
+            pull_policy=container.image_pull_policy,
+            command=container.command,
+            logins=logins_of(self._pull_secrets(pod, references)),
         )
 
     def _pull_secrets(self, pod: Pod, references: env.References) -> list[dict[str, bytes]]:

@@ -6,6 +6,7 @@ from typing import TypeVar
 
 from pybernetes.api.core_v1 import (
     ConfigMap,
+    Node,
     PersistentVolume,
     PersistentVolumeClaim,
     Pod,
@@ -95,6 +96,10 @@ class ReferenceReader:
             return await self._client.get(RuntimeClass, name)
         except NotFound:
             return None
+
+    async def node(self, name: str) -> Node:
+        """Return a Node as it is now. Raises ApiError."""
+        return await self._client.get(Node, name)
 
     def forget(self, uid: str) -> None:
         """Drop the tokens and watches of a removed pod."""

@@ -454,7 +454,8 @@ class PodWorker:
         if not name:
             event = error.reason
             text = f"{SANDBOX_FAILED}{detail}" if event == "FailedCreatePodSandBox" else detail
-        self._actions.event(self._pod, name, "Warning", event, text)
+        subject = "" if event == "FailedMount" else name
+        self._actions.event(self._pod, subject, "Warning", event, text)
 
     async def _report(self, inputs: Inputs, plan: Plan) -> None:
         """Emit events for new waiting reasons, and write the status if it changed."""

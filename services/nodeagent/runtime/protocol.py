@@ -230,6 +230,10 @@ class ContainerRuntime(Protocol):
         """
         ...
 
+    async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
+        """Pull the image of a container that cannot start yet, if needed. Raises StartError."""
+        return
+
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         """Send the stop signal, then SIGKILL after `grace_s` seconds; wait for the exit."""
         ...

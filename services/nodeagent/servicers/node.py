@@ -25,8 +25,10 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
 from ..boundaries import contained, raising
+from ..core.pods.admission import is_terminal
 from ..core.pods.logs import Piece, Selection
 from ..core.pods.observed import ContainerRun, Phase
+from ..core.pods.restarts import PULL_BACKOFF, PULL_FAILED
 from ..node.meter import MeasuredUsage, Meter
 from ..pods.extension import Extension
 from ..runtime import localhost
@@ -38,6 +40,11 @@ from .sessions import Sessions
 ADMINISTRATORS = "system:masters"
 """The group that may read logs and run commands: the API server, acting for users."""
 
+PULL_TEXTS = {
+    PULL_FAILED: "image can't be pulled",
+    PULL_BACKOFF: "trying and failing to pull image",
+}
+"""How a kubelet words these reasons in response to a request for a log."""
 SYNC_TIMEOUT_S = 10.0
 """How long to wait for the pod informer to sync after the agent starts."""
 
@@ -248,10 +255,13 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if runs:
             return runs[-1]
         subject, waiting = f'container "{name}" in pod "{pod.metadata.name}"', status.state.waiting
-        if status.state.terminated is not None:
-            raise BadRequest(f"{subject} is terminated, and its log is no longer on the node")
+        if (ended := status.state.terminated) is not None:
+            lost = ", and its log is no longer on the node" if ended.container_id else ""
+            raise BadRequest(f"{subject} is terminated{lost}")
+        if waiting is None and is_terminal(pod):
+            raise BadRequest(f"{subject} is not available")
         reason = waiting.reason if waiting else "ContainerCreating"
-        raise BadRequest(f"{subject} is waiting to start: {reason}")
+        raise BadRequest(f"{subject} is waiting to start: {PULL_TEXTS.get(reason, reason)}")
 
     def _selection(self, request: pb.LogsRequest) -> Selection:
         since = None

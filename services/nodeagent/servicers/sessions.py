@@ -43,7 +43,9 @@ class Sessions:
             with contained("session", raising(partial(StartError, "")), passing=(StartError,)):
                 session = _Session(await starting, start)
         except StartError as error:
-            yield pb.ExecOutput(exit=pb.ExecExit(code=126, error=str(error)))
+            is_absent = error.reason == "ContainerNotRunning"  # clients look for a kubelet's words
+            text = f'container not found ("{container[1]}")' if is_absent else str(error)
+            yield pb.ExecOutput(exit=pb.ExecExit(code=126, error=text))
             return
         running = self._tasks.create_task(session.run(), name="exec")
         try:

@@ -12,7 +12,7 @@ import subprocess
 import termios
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from fcntl import ioctl
 from pathlib import Path
 from typing import Any
@@ -224,7 +224,7 @@ def test_attach_streams_stdin_and_subsequent_output(cluster: LocalCluster) -> No
     assert (code, out) == (0, b"got one\ngot two\nend\n")
     code, _, err = kubectl(cluster, "attach", "listener", "-c", "b")
     assert code == 1
-    assert "container b is not running" in err
+    assert err.endswith('error: unable to upgrade connection: container not found ("b")\n')
     cluster.kubectl("delete", "pod", "listener", "--now")
 
 
@@ -273,6 +273,13 @@ def test_port_forward_handles_concurrent_connections(
             while data := idle.recv(65536):
                 response += data
         assert b'"path": "/late"' in response
+
+
+def test_port_forward_continues_after_a_pod_refuses_an_upload(cluster: LocalCluster) -> None:
+    with port_forward(cluster, "pod/echo", 8000, {}) as local:
+        with socket.create_connection(("127.0.0.1", local), TIMEOUT_S) as it, suppress(OSError):
+            it.sendall(b"REFUSED / HTTP/1.1\r\n\r\n" + bytes(20 << 20))
+        assert fetch_json(f"http://127.0.0.1:{local}/next")["path"] == "/next"
 
 
 def test_port_forward_to_a_closed_port_reports_an_error(cluster: LocalCluster) -> None:

@@ -186,7 +186,7 @@ def test_image_pull_errors_are_reported_in_status_and_events(
     pyb.apply(
         pod("late", late),
         pod("never", f"{registry.host}/team/other:1", imagePullPolicy="Never"),
-        pod("wrong", "Not/A:name:at:all"),
+        pod("wrong", "Not/A:name:at:all", envFrom=[{"configMapRef": {"name": "absent"}}]),
     )
     reason = f"{late}: not found at {registry.host}: manifest unknown"
     assert waiting_message(pyb, "late", "ImagePullBackOff").endswith(reason)
@@ -197,6 +197,7 @@ def test_image_pull_errors_are_reported_in_status_and_events(
     for name in ("late", "never", "wrong"):
         pyb.delete("pod", name)
     assert ("Failed", f'Failed to pull image "{late}": {reason}') in events(pyb, "late")
+    assert ("Failed", "Error: InvalidImageName") in events(pyb, "wrong")
 
 
 def test_image_volume_is_mounted_read_only(pyb: Pyb, registry: ImageRegistry) -> None:

@@ -335,3 +335,35 @@ async def test_change_first_seen_in_a_status_update_response_is_handled(
     monkeypatch.setattr(store, "patch", delete_first)
     node.run("raced", SLEEP)
     await node.gone("raced")
+
+
+async def test_a_pod_that_waits_for_a_volume_has_no_address_and_ends_with_137(node) -> None:
+    main = container("main", SLEEP, volumeMounts=[{"name": "v", "mountPath": "/mnt"}])
+    node.run("unmounted", containers=[main], volumes=[{"name": "v", "configMap": {"name": "no"}}])
+    await node.watch_until(lambda: "FailedMount" in dict(node.events("unmounted")))
+    node.change("unmounted", {"spec": {"activeDeadlineSeconds": 1}})
+    ended = await node.ended("unmounted")
+    assert (ended.exit_code, ended.reason) == (137, "ContainerStatusUnknown")
+    assert node.pod("unmounted").status.pod_ip == ""
+
+
+async def test_a_container_without_its_program_is_created_and_not_started(node: PodBench) -> None:
+    node.run("no-program", containers=[container("main", "", command=["/absent"])])
+    await node.watch_until(lambda: {"Created", "Failed"} <= dict(node.events("no-program")).keys())
+    assert "Started" not in dict(node.events("no-program"))
+
+
+async def test_an_ephemeral_container_fails_while_its_target_has_never_run(node: PodBench) -> None:
+    main = container("main", SLEEP, envFrom=[{"configMapRef": {"name": "absent"}}])
+    debugger = container("debug", "true", targetContainerName="main")
+    node.run("debugged", containers=[main], ephemeralContainers=[debugger])
+    event = ("Failed", "Error: unable to find target container main")
+    await node.watch_until(lambda: event in node.events("debugged"))
+
+
+async def test_a_pod_that_bypassed_the_scheduler_must_select_its_node(node: PodBench) -> None:
+    node.run("here", "true", nodeSelector={"kubernetes.io/os": "linux"})
+    node.run("elsewhere", "true", nodeSelector={"absent": "label"})
+    await node.watch_until(lambda: node.pod("elsewhere").status.phase == "Failed")
+    assert node.pod("elsewhere").status.reason == "NodeAffinity"
+    assert (await node.ended("here")).exit_code == 0

@@ -31,7 +31,8 @@ class Pods:
 
     def __init__(self) -> None:
         containers = [{"name": name, "image": "app"} for name in ("a", "b", "gone")]
-        status = {"containerStatuses": [{"name": "gone", "state": {"terminated": {"exitCode": 1}}}]}
+        ended = {"terminated": {"exitCode": 1, "containerID": "process://gone"}}
+        status = {"containerStatuses": [{"name": "gone", "state": ended}]}
         manifest = pod_tree(uid="u", containers=containers) | {"status": status}
         self._pod = msgspec.convert(manifest, Pod)
         self.synced, self.looked_up = asyncio.Event(), asyncio.Event()
@@ -160,4 +161,4 @@ async def test_exec_in_a_container_that_is_not_running_returns_an_error(agent: A
         yield pb.ExecInput(start=pb.ExecStart(container=ref("b"), command=["ls"]))
 
     [response] = [each async for each in agent.Exec(requests(), timeout=CALL_S)]
-    assert response.exit.error == "container b is not running"
+    assert response.exit.error == 'container not found ("b")'

@@ -1,8 +1,8 @@
 """Node admission: rejects bound pods that cannot run, since nodeName bypasses the scheduler.
 
-Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go. Differs: node
-labels, taints and extended resources, which other clients can change, are not rechecked. A critical
-pod is admitted on a full node without preempting other pods.
+Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go. Differs:
+taints and extended resources, which other clients can change, are not rechecked, and node labels
+only for a pod that was not scheduled. A critical pod is admitted without preempting other pods.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,15 +10,18 @@ from datetime import datetime
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod, PodStatus, Taint
+from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import host_ports
+from pybernetes.rules.node_selectors import matches
 from pybernetes.rules.pod_resources import PODS, is_sidecar, plus, requested
 from pybernetes.rules.taints import tolerates
 
 from ..resources.pressure import MEMORY
 from .critical import is_critical
 from .identity import is_strict
+from .mirrors import is_static
 from .qos import qos_class
 from .resize import with_allocated_resources
 from .sysctls import forbidden
@@ -123,6 +126,23 @@ def _check_ports(pod: Pod, active: Iterable[Pod]) -> Rejection | None:
         message = "node(s) didn't have free ports for the requested pod ports"
         return Rejection("NodePorts", f"Predicate NodePorts failed: {message}")
     return None
+
+
+def needs_affinity_check(pod: Pod) -> bool:
+    """Return whether a pod has a node selector or affinity that nobody has checked."""
+    affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
+    was_checked = is_static(pod) or any(x.type == "PodScheduled" for x in pod.status.conditions)
+    return bool(pod.spec.node_selector or affinity) and not was_checked
+
+
+def selects(pod: Pod, node: ObjectMeta) -> bool:
+    """Return whether a pod's nodeSelector and its required node affinity match a node."""
+    affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
+    required = affinity and affinity.required_during_scheduling_ignored_during_execution
+    return pod.spec.node_selector.items() <= node.labels.items() and (
+        not required
+        or any(matches(x, node.name, node.labels) for x in required.node_selector_terms)
+    )
 
 
 def is_admitted(pod: Pod) -> bool:

@@ -12,6 +12,7 @@ from pybernetes.api.core_v1 import ContainerStatus, Pod, PodCondition
 from pybernetes.rules.pod_resources import is_sidecar
 
 from . import resize as resizing
+from .admission import is_terminal
 from .container_status import Report
 from .restarts import RESTART_ALL, reset_of
 
@@ -35,11 +36,11 @@ def conditions(
 ) -> tuple[PodCondition, ...]:
     """Return the conditions that the agent owns, followed by the pod's other conditions."""
     pod, now = report.inputs.pod, report.inputs.now
-    has_network = report.inputs.observed.sandbox is not None and phase not in (
-        "Succeeded",
-        "Failed",
-    )
-    unready = _unready(pod, phase, inits, mains)
+    has_network = report.inputs.shown_sandbox is not None and phase not in ("Succeeded", "Failed")
+    # A kubelet keeps the reasons of a pod that is deleted before all its containers have started.
+    has_ended = is_terminal(pod) or all(each.container_id for each in mains)
+    is_aborted = pod.metadata.deletion_timestamp is not None and not has_ended
+    unready = _unready(pod, "Pending" if is_aborted else phase, inits, mains)
     computed = [
         ("PodReadyToStartContainers", has_network, "", ""),
         _initialised(pod, phase, inits, mains),

@@ -16,7 +16,6 @@ from pybernetes.api.core_v1 import (
     ContainerStateWaiting,
     ContainerStatus,
     ContainerUser,
-    Pod,
     ResourceStatus,
     VolumeMountStatus,
 )
@@ -62,7 +61,7 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
             each for name, each in report.devices if name == container.name
         ),
     )
-    if newest is None and (last_reported := _final_status(report.inputs.pod, container.name)):
+    if newest is None and (last_reported := _final_status(report, container.name)):
         return last_reported
     if newest is None:
         return msgspec.structs.replace(
@@ -97,16 +96,17 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
     )
 
 
-def _final_status(pod: Pod, name: str) -> ContainerStatus | None:
-    """Return how a finished pod's container terminated: the runtime may have lost it since."""
-    status = pod.status
+def _final_status(report: Report, name: str) -> ContainerStatus | None:
+    """Return what a finished pod's container last showed: the runtime may have lost it since."""
+    pod = report.inputs.pod
+    status, is_finished = pod.status, is_terminal(pod) or report.plan.terminal
     reported = (
         *status.init_container_statuses,
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
-    terminated = (each for each in reported if each.name == name and each.state.terminated)
-    return next(terminated, None) if is_terminal(pod) else None
+    last = (each for each in reported if each.name == name and not each.state.running)
+    return next(last, None) if is_finished else None
 
 
 def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:

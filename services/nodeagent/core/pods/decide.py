@@ -76,9 +76,9 @@ def _sync(inputs: Inputs) -> Plan:
     if stale:
         return Plan(tuple(StopContainer(name, 0, "killing") for name in stale))
     plan = _initialise(inputs, _current(observed, reset)) or _run(inputs, reset)
-    return (
-        plan if plan.terminal else _merge((plan, *_start_ephemeral(inputs), *_resize(inputs, plan)))
-    )
+    if plan.terminal:
+        return plan
+    return _merge((plan, *_start_ephemeral(inputs, plan), *_resize(inputs, plan)))
 
 
 def _may_start_over(inputs: Inputs, reset: Reset | None) -> bool:
@@ -220,13 +220,12 @@ def _finish(inputs: Inputs, terminal: str) -> Plan:
     return Plan(stop_steps(inputs.pod, inputs.observed), terminal=terminal)
 
 
-def _start_ephemeral(inputs: Inputs) -> Iterator[Plan]:
-    """Start ephemeral containers, each once."""
+def _start_ephemeral(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
+    """Start ephemeral containers, each once. The start fails if the target has never run."""
     for each in inputs.pod.spec.ephemeral_containers:
         target = inputs.observed.newest(each.target_container_name)
-        is_waiting = each.target_container_name and (
-            target is None or target.phase is not Phase.RUNNING
-        )
+        is_starting = StartContainer(each.target_container_name, 0) in plan.steps
+        is_waiting = target.phase is not Phase.RUNNING if target else is_starting
         if inputs.observed.newest(each.name) is None and not is_waiting:
             yield _start(inputs, each.name)
 

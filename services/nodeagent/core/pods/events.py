@@ -38,6 +38,8 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
             pod_ref = f"{meta.name}_{meta.namespace}({meta.uid})"
             text = f"Back-off restarting failed container {name} in pod {pod_ref}"
             yield PodEvent(name, "Warning", "BackOff", text)
+        elif reason == "InvalidImageName":
+            yield PodEvent(name, "Warning", "Failed", f"Error: {reason}")
         elif reason == PULL_BACKOFF:
             text = f'Back-off pulling image "{images[name]}"'
             yield PodEvent(name, "Normal", "BackOff", text)

@@ -7,9 +7,9 @@ from datetime import datetime
 from pybernetes.api.core_v1 import Pod, ResourceRequirements
 from pybernetes.primitives.dataclass import dataclass
 
-from .observed import Limits, Observed
+from .observed import Limits, Observed, Sandbox
 from .probes import Health
-from .restarts import Backoff, Failure
+from .restarts import NOT_MOUNTED, Backoff, Failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,3 +115,11 @@ class Inputs:
     """Describes the resource that the node lacks for the pod's resize; empty if it fits."""
     started_with: Mapping[str, ResourceRequirements] = field(default_factory=dict)
     """By container name, the resources of a run that the pod's status may not show yet."""
+
+    @property
+    def shown_sandbox(self) -> Sandbox | None:
+        """None until the volumes are mounted, because a kubelet creates it only then."""
+        is_mounting = any(each.reason == NOT_MOUNTED for each in self.failures.values())
+        was_hidden = self.pod.metadata.deletion_timestamp is not None and not self.pod.status.pod_ip
+        is_hidden = (is_mounting or was_hidden) and not self.observed.runs
+        return None if is_hidden else self.observed.sandbox

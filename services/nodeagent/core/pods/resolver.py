@@ -27,8 +27,8 @@ class Resolver(NamedTuple):
     @property
     def text(self) -> str:
         """The contents of the file."""
-        lines = [f"nameserver {server}" for server in self.servers]
-        lines += [f"search {' '.join(self.searches)}"] if self.searches else []
+        lines = [f"search {' '.join(self.searches)}"] if self.searches else []
+        lines += [f"nameserver {server}" for server in self.servers]
         lines += [f"options {' '.join(self.options)}"] if self.options else []
         return "".join(f"{line}\n" for line in lines)
 

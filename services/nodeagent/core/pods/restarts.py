@@ -21,6 +21,8 @@ Source: kubelet's HasExpiredFunc.
 """
 RETRY_INITIAL_S, RETRY_MAX_S = 1, 60
 RESTART_ALL = "RestartAllContainers"
+NOT_MOUNTED = "ContainerCreating"
+"""The reason of a container that waits for a volume. Differs: it has the cause as its message."""
 PULL_FAILED, PULL_BACKOFF = "ErrImagePull", "ImagePullBackOff"
 
 

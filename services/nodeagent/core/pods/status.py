@@ -8,8 +8,10 @@ from datetime import datetime
 from decimal import Decimal
 
 import msgspec
+from msgspec.structs import replace
 
 from pybernetes.api.core_v1 import (
+    ContainerState,
     ContainerStateTerminated,
     ContainerStatus,
     HostIP,
@@ -23,12 +25,21 @@ from pybernetes.rules.pod_resources import CPU, is_sidecar, requested
 
 from ..volumes.ephemeral import ephemeral
 from .admission import is_terminal
-from .conditions import conditions, is_owned
+from .conditions import conditions, has_started, is_owned
 from .container_status import Report, container_status
+from .observed import UNKNOWN, UNKNOWN_CODE
 from .plan import Inputs
 from .qos import qos_class
 from .resize import condition_deletions
 
+NEVER_RAN = ContainerState(
+    terminated=ContainerStateTerminated(
+        exit_code=UNKNOWN_CODE,
+        reason=UNKNOWN,
+        message="The container could not be located when the pod was terminated",
+    )
+)
+Statuses = tuple[ContainerStatus, ...]
 _EMPTY: Json = {"reason": None, "message": None}
 """Clears an old reason and message in a strategic merge patch."""
 
@@ -42,8 +53,10 @@ def status(report: Report) -> PodStatus:
         container_status(report, each, init=False)
         for each in sorted(pod.spec.containers, key=lambda each: each.name)
     )
-    phase = pod.status.phase if is_terminal(pod) else plan.terminal or _phase(pod, inits, mains)
-    ip = inputs.observed.sandbox.ip if inputs.observed.sandbox else pod.status.pod_ip
+    phase = pod.status.phase if is_terminal(pod) else plan.terminal or _phase(inputs, inits, mains)
+    if phase in ("Succeeded", "Failed"):
+        inits, mains = _aborted(inits, mains)
+    ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
     is_resizing = report.resize.pending or report.resize.changes or report.resize.error
     cause = plan.ending or (pod.status if phase == pod.status.phase else PodStatus())
     return PodStatus(
@@ -60,7 +73,7 @@ def status(report: Report) -> PodStatus:
         init_container_statuses=inits,
         container_statuses=mains,
         ephemeral_container_statuses=tuple(
-            msgspec.structs.replace(container_status(report, each, init=False), ready=False)
+            replace(container_status(report, each, init=False), ready=False, started=None)
             for each in sorted(ephemeral(pod), key=lambda each: each.name)
         ),
         qos_class=qos_class(pod),
@@ -94,16 +107,33 @@ def _allocated(pod: Pod) -> dict[str, str]:
     }
 
 
-def _phase(pod: Pod, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]) -> str:
+def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
     """Return the phase of a non-terminal pod; a terminating pod keeps its phase."""
+    pod, sandbox = inputs.pod, inputs.observed.sandbox
     if pod.metadata.deletion_timestamp is not None:
         return pod.status.phase or "Pending"
-    never_ran = any(not each.container_id for each in mains)
+    current = inputs.observed.since(sandbox.created_at if sandbox else None)
+    was_initialised = any(current.newest(each.name) for each in mains)  # since the last reboot
     is_initialising = any(
-        each.state.running and not is_sidecar(container)
+        each.state.running and not (is_sidecar(container) and (each.started or was_initialised))
         for container, each in zip(pod.spec.init_containers, inits, strict=True)
     )
-    return "Pending" if never_ran or is_initialising else "Running"
+    return "Pending" if is_initialising or not all(x.container_id for x in mains) else "Running"
+
+
+def _aborted(inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:
+    """Show the containers that a finished pod was waiting for as terminated.
+
+    Source: kubelet, pkg/kubelet/status/status_manager.go (TerminatePod).
+    """
+
+    def ended(statuses: Statuses) -> Statuses:
+        return tuple(replace(x, state=NEVER_RAN) if x.state.waiting else x for x in statuses)
+
+    reached = max((at + 1 for at, each in enumerate(inits) if each.container_id), default=1)
+    last = inits[-1].state.terminated if inits else None
+    is_due = not inits or has_started(mains) or (last is not None and last.exit_code == 0)
+    return (*ended(inits[:reached]), *inits[reached:]), ended(mains) if is_due else mains
 
 
 def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str, str]]:
@@ -125,7 +155,7 @@ def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str
 
 def _terminated(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTerminated]:
     states = (state.terminated for each in statuses for state in (each.last_state, each.state))
-    return {each.container_id: each for each in states if each is not None}
+    return {each.container_id: each for each in states if each and each.container_id}
 
 
 def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
@@ -134,7 +164,7 @@ def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
         return None
     # a copy of another owner's condition may be stale, and would undo its last change
     owned = tuple(filter(is_owned, desired.conditions))
-    tree = msgspec.to_builtins(msgspec.structs.replace(desired, conditions=owned))
+    tree = msgspec.to_builtins(replace(desired, conditions=owned))
     deletions = condition_deletions(desired.conditions, pod.status.conditions)
     tree["conditions"] = [_EMPTY | each for each in tree.get("conditions", ())] + deletions
     if desired.phase != pod.status.phase:
@@ -162,7 +192,7 @@ def _comparable(current: PodStatus, desired: PodStatus) -> PodStatus:
     """Return the current status, with the fields of other owners copied from `desired`."""
     order = {each.type: i for i, each in enumerate(desired.conditions)}
     conditions = sorted(current.conditions, key=lambda each: order.get(each.type, len(order)))
-    return msgspec.structs.replace(
+    return replace(
         current,
         conditions=tuple(conditions),
         nominated_node_name=desired.nominated_node_name,

@@ -199,6 +199,9 @@ class CriRuntime(ContainerRuntime):
         request = pb.RemoveContainerRequest(container_id=id)
         await self._client.stub.RemoveContainer(request, timeout=CALL_TIMEOUT_S)
 
+    async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
+        await self._pulls.ensure(self._images, config, emit)
+
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         for each in await self._client.containers(uid, name):
             if each.state != pb.CONTAINER_RUNNING:

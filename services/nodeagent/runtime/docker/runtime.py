@@ -219,6 +219,9 @@ class DockerRuntime(ContainerRuntime):
             file = self.folder / "containers" / id / f"{id}-json.log"
             log_links.renew(log_link, file, symbolic=True)
 
+    async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
+        await self._pulls.ensure(self._images, config, emit)
+
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         for each in await self._containers.list({POD: uid, NAME: name}):
             if each["State"] not in ("running", "paused", "restarting"):

@@ -99,15 +99,20 @@ class LocalImages:
         if self._mode != NEVER:
             self._in_background(self._settle)
 
-    def is_needed(self, config: ContainerConfig) -> bool:
+    def is_needed(self, config: ContainerConfig, *, has_program: bool = False) -> bool:
         """Return whether a container runs on its image, not the host's files. Raises StartError."""
         if self._mode == NEVER:
             return False
         is_present = self.usable(config) is not None
-        has_program = bool(config.command) and _has_program(config)
+        has_program = has_program or (bool(config.command) and _has_program(config))
         return wants_image(
             self._mode, config.command, is_present=is_present, has_program=has_program
         )
+
+    async def pull_early(self, config: ContainerConfig, emit: EmitEvent) -> None:
+        """Pull an image, unless the container's volumes may yet provide its command."""
+        if self.is_needed(config, has_program=True):
+            await self._pulls.ensure(_ImagesOf(self, config), config, emit)
 
     async def root_of(
         self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent

@@ -60,6 +60,7 @@ from ..protocol import (
     discard_event,
     remove_pods,
 )
+from ..sandbox_files import ETC
 from . import network, owners, rootless
 from .files import PodFiles, with_limits
 from .images import LocalImages
@@ -193,7 +194,8 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("FailedCreatePodSandBox", text) from error
         if config.share_processes and self._may_mount and not config.host_pid:
             shared["pause"] = await finish(self._engine.pause(files.path))
-        shared["etc"] = files.write_etc({"resolv.conf": config.resolv_conf, "hosts": config.hosts})
+        texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")
+        shared["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)))
         files.save_sandbox({**asdict(config), **shared})
 
     async def _create_namespaces(self, files: PodFiles, config: SandboxConfig) -> dict[str, object]:
@@ -315,6 +317,9 @@ class ProcessRuntime(ContainerRuntime):
             if not self._watch(uid, run):
                 self._on_change(uid)
             del self._to_watch[run]
+
+    async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
+        await self._images.pull_early(config, emit)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         for run in PodFiles(self._root / uid).runs(name):

@@ -90,7 +90,7 @@ async def test_the_umask_hides_neither_volumes_nor_etc_files_from_containers(tmp
     finally:
         os.umask(before)
     paths = (Path(directory), files.folder("u") / "hosts")
-    assert [stat.S_IMODE(each.stat().st_mode) for each in paths] == [0o755, 0o644]
+    assert [stat.S_IMODE(each.stat().st_mode) for each in paths] == [0o777, 0o644]
 
 
 class Outage(ObjectsClient):

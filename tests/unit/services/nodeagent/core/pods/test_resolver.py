@@ -61,7 +61,7 @@ def test_dns_config_is_merged_into_the_dns_policy() -> None:
     assert fitted(dnsConfig=config).resolver.options == ("ndots:1", "edns0")
     merged = fitted(dnsPolicy="Default", dnsConfig=config).resolver
     assert merged.text == (
-        "nameserver 192.0.2.1\nnameserver 192.0.2.9\nsearch corp.example lab.example\n"
+        "search corp.example lab.example\nnameserver 192.0.2.1\nnameserver 192.0.2.9\n"
         "options timeout:1 ndots:1 edns0\n"
     )
     alone = fitted(dnsPolicy="None", dnsConfig={"nameservers": ["192.0.2.9"]}).resolver

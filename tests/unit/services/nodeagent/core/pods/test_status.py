@@ -1,7 +1,8 @@
 """The status of a pod with sidecars."""
 
 from contextlib import suppress
-from datetime import UTC, datetime
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import msgspec
@@ -71,6 +72,16 @@ def test_pod_is_pending_until_all_containers_have_started() -> None:
     assert [each.name for each in pod_status.container_statuses] == ["a", "b"]
     assert pod_status.container_statuses[1].state.waiting.reason == "PodInitializing"
     assert status_of(run("side"), run("a"), run("b"), containers=mains).phase == "Running"
+
+
+@pytest.mark.parametrize(("is_started", "phase"), [(False, "Pending"), (True, "Running")])
+def test_after_a_reboot_a_pod_is_pending_until_its_sidecar_has_started(is_started, phase) -> None:
+    pod = msgspec.convert(pod_tree(uid="u", initContainers=[SIDECAR], restartPolicy="Always"), Pod)
+    boot = NOW + timedelta(hours=1)
+    runs = {"side": (replace(run("side"), started_at=boot),), "main": (run("main", code=255),)}
+    health = {"side": Health(started=is_started, ready=False)}
+    inputs = Inputs(pod, Observed(Sandbox("10.0.0.2", created_at=boot), runs), health, {}, boot)
+    assert status(Report(inputs, decide(inputs), "10.0.0.1")).phase == phase
 
 
 def interim_status(pod: Pod, *runs: ContainerRun) -> PodStatus:
