@@ -202,8 +202,6 @@ async def _find(root: Path, verb: str) -> dict[int, Path]:
 
 async def _kill(pids: Iterable[int]) -> None:
     for pid in pids:
-        try:
+        with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
-        except ProcessLookupError:
-            continue
-        await gone(pid)
+            await gone(pid)

@@ -11,6 +11,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import BinaryIO
 
+from pybernetes.linux.files import names_in
 from pybernetes.primitives.dataclass import dataclass
 
 from .container import Container
@@ -117,10 +118,8 @@ class LogReader:
 
     def _paths(self) -> list[Path]:
         """Return the candidate paths of the log's files, newest first."""
-        try:
-            numbers = [path.suffix[1:] for path in self._path.parent.glob("log.*")]
-        except FileNotFoundError:
-            numbers = []
+        names = names_in(self._path.parent)
+        numbers = [each.removeprefix("log.") for each in names if each.startswith("log.")]
         oldest = max(map(int, filter(str.isdigit, numbers)), default=0)
         return [self._path, *(self._path.with_name(f"log.{n}") for n in range(1, oldest + 2))]
 

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+from contextlib import suppress
 
 from pybernetes.linux.pids import gone, read_proc_file
 
@@ -36,12 +37,9 @@ async def stop(container: Container, grace_s: float) -> None:
             _signal(state.pid, number, whole_group=not spec.mode.has_namespaces)
         except PermissionError:  # it is in the user namespace of a process that has died
             _signal(state.shim, signal.SIGKILL, whole_group=False)
-        try:
+        with suppress(TimeoutError):
             async with asyncio.timeout(wait_s):
-                await gone(state.shim)
-            return
-        except TimeoutError:
-            continue
+                return await gone(state.shim)
 
 
 def ignores_stop_signal(container: Container) -> bool:
@@ -63,10 +61,5 @@ def ignores_stop_signal(container: Container) -> bool:
 
 def _signal(pid: int, number: int, *, whole_group: bool) -> None:
     """Send a signal, ignoring a process that has already exited."""
-    try:
-        if whole_group and os.getpgid(pid) == pid:
-            os.killpg(pid, number)
-        else:
-            os.kill(pid, number)
-    except ProcessLookupError:
-        return
+    with suppress(ProcessLookupError):
+        os.kill(-pid if whole_group and os.getpgid(pid) == pid else pid, number)

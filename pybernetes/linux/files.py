@@ -73,6 +73,20 @@ def read_kernel_file(path: Path) -> str:
         return file.readall().decode()
 
 
+def read_if_present(path: str) -> str:
+    """Return a short file's text; empty if this kernel lacks it, or hides it from this user."""
+    with suppress(FileNotFoundError, PermissionError):
+        return Path(path).read_text().strip()
+    return ""
+
+
+def names_in(directory: str | Path) -> list[str]:
+    """List a directory, or that of a process; empty if it is gone."""
+    with suppress(FileNotFoundError, NotADirectoryError, ProcessLookupError):
+        return os.listdir(directory)
+    return []
+
+
 def sync_directory(path: Path) -> None:
     """Make the creation, renaming and deletion of a directory's entries durable."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)

@@ -10,11 +10,6 @@ from typing import NamedTuple
 from . import IS_LINUX
 from .libc import call, checked, libc
 
-MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
-NOSUID_NODEV_NOEXEC = MS_NOSUID | MS_NODEV | MS_NOEXEC
-"""The mount flags for file systems that hold no executables."""
-MS_REMOUNT, MS_BIND, MS_REC = 32, 4096, 16384
-MS_PRIVATE, MS_SLAVE, MS_SHARED = 1 << 18, 1 << 19, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 SYS_PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "s390x": 217}
 SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_MOUNT_SETATTR = 428, 429, 442
@@ -23,6 +18,16 @@ OPEN_TREE_CLONE, AT_RECURSIVE, AT_EMPTY_PATH, AT_FDCWD = 1, 0x8000, 0x1000, -100
 MOVE_MOUNT_F_EMPTY_PATH, MOUNT_ATTR_IDMAP = 4, 1 << 20
 
 AnyPath = str | os.PathLike[str]
+
+
+class MS:
+    """The flags of mount(2)."""
+
+    RDONLY, NOSUID, NODEV, NOEXEC = 1, 2, 4, 8
+    INERT = NOSUID | NODEV | NOEXEC
+    """For file systems that hold neither programs nor devices."""
+    REMOUNT, BIND, REC = 32, 4096, 16384
+    PRIVATE, SLAVE, SHARED = 1 << 18, 1 << 19, 1 << 20
 
 
 class Mounted(NamedTuple):
@@ -46,18 +51,18 @@ def mount(source: str, target: AnyPath, kind: str = "", flags: int = 0, options:
 
 
 def change(target: AnyPath, flags: int) -> None:
-    """Change a mount's propagation, or with MS_REMOUNT its flags."""
+    """Change a mount's propagation, or with MS.REMOUNT its flags."""
     mount("none", target, flags=flags)
 
 
 def mount_memory(target: AnyPath, options: str) -> None:
     """Mount a tmpfs, with `noswap` if the kernel supports it."""
     try:
-        mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, f"{options},noswap")
+        mount("tmpfs", target, "tmpfs", MS.NOSUID | MS.NODEV, f"{options},noswap")
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
-        mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, options)
+        mount("tmpfs", target, "tmpfs", MS.NOSUID | MS.NODEV, options)
 
 
 def mount_overlay(
@@ -91,12 +96,12 @@ def copy_mount(
     *,
     top: int = 0,
     deep: bool = True,
-    propagation: int = MS_PRIVATE,
+    propagation: int = MS.PRIVATE,
     userns: str = "",
 ) -> int:
     """Clone a path as a detached mount, including submounts if `deep`.
 
-    `attributes` (MS_RDONLY to MS_NOEXEC) apply to the whole tree, `top` only to its top mount. With
+    `attributes` (MS.RDONLY to MS.NOEXEC) apply to the whole tree, `top` only to its top mount. With
     `userns`, the mount is ID-mapped so that files keep their IDs in that user namespace.
     """
     depth, what = AT_RECURSIVE if deep else 0, f"mounting {path}"
@@ -120,7 +125,7 @@ def put_mount(tree: int, target: str) -> None:
 
 def make_read_only(target: AnyPath) -> None:
     """Make a mount and its submounts read-only."""
-    checked(_set(AT_FDCWD, os.fsencode(target), AT_RECURSIVE, MS_RDONLY), f"remounting {target}")
+    checked(_set(AT_FDCWD, os.fsencode(target), AT_RECURSIVE, MS.RDONLY), f"remounting {target}")
 
 
 def _set(at: int, path: bytes, flags: int, added: int, propagation: int = 0, users: int = 0) -> int:

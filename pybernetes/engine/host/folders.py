@@ -9,7 +9,8 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -39,9 +40,16 @@ def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
     return None
 
 
-def share(descriptor: int) -> None:
-    """Downgrade an exclusive lock to a shared one."""
-    fcntl.flock(descriptor, SHARED)
+@contextmanager
+def locked(path: Path, kind: int, *, wait: bool = False) -> Iterator[int | None]:
+    """Hold a `lock` during a block."""
+    descriptor = lock(path, kind, wait=wait)
+    try:
+        yield descriptor
+    finally:
+        if descriptor is not None:
+            fcntl.flock(descriptor, fcntl.LOCK_UN)  # another thread may have forked
+            os.close(descriptor)
 
 
 def remove(path: Path) -> None:
@@ -93,3 +101,14 @@ def is_same(path: Path, descriptor: int) -> bool:
         return os.path.samestat(os.stat(path, follow_symlinks=False), os.fstat(descriptor))
     except FileNotFoundError:
         return False
+
+
+def xattr_names(file: int | str) -> list[str]:
+    """List a file's extended attributes, if its file system has any."""
+    try:
+        if sys.platform == "linux":
+            return os.listxattr(file)
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+    return []

@@ -1,10 +1,10 @@
 """Identifies the host restriction that prevents creating container namespaces."""
 
 import os
-from pathlib import Path
 from typing import Final
 
 from pybernetes.linux import namespaces
+from pybernetes.linux.files import read_if_present
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
@@ -16,9 +16,7 @@ CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/k
 
 
 def restriction(*, network: bool) -> Restriction | None:
-    """Create the namespaces in a fork, with or without a network; return the restriction,
-    if any.
-    """
+    """Return what forbids the namespaces, if anything. A fork tries to create them."""
     return explain(probe.probe(is_root=is_root(), extra_flags=namespaces.NET if network else 0))
 
 
@@ -37,25 +35,19 @@ def explain(result: int) -> Restriction | None:
         return host_restrictions.SANDBOX
     if result == probe.LIMIT_REACHED:
         return host_restrictions.NAMESPACE_LIMIT
-    has_seccomp = "Seccomp:\t2" in _read("/proc/self/status")
+    has_seccomp = "Seccomp:\t2" in read_if_present("/proc/self/status")
     if os.geteuid() != 0:
         is_refused = result == probe.NO_USER_NAMESPACE
-        if is_refused and _read("/proc/sys/kernel/unprivileged_userns_clone") == "0":
+        if is_refused and read_if_present("/proc/sys/kernel/unprivileged_userns_clone") == "0":
             return host_restrictions.USER_NAMESPACES_OFF
-        is_restricted = _read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
+        is_restricted = (
+            read_if_present("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
+        )
         if is_restricted and not (is_refused and has_seccomp):
             return host_restrictions.APPARMOR
-        has_apparmor = _read("/sys/module/apparmor/parameters/enabled") == "Y"
+        has_apparmor = read_if_present("/sys/module/apparmor/parameters/enabled") == "Y"
         if result == probe.NO_CAPABILITIES and has_apparmor:
             return host_restrictions.APPARMOR
     if os.geteuid() == 0 or has_seccomp or any(map(os.path.exists, CONTAINER_MARKERS)):
         return host_restrictions.UNPRIVILEGED_CONTAINER
     return host_restrictions.NAMESPACES_DENIED
-
-
-def _read(path: str) -> str:
-    try:
-        return Path(path).read_text().strip()
-    # not every kernel has this file, or lets users read it
-    except (FileNotFoundError, PermissionError):
-        return ""

@@ -18,7 +18,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from .folders import DIRECTORY_FLAGS
+from .folders import DIRECTORY_FLAGS, xattr_names
 
 DEPTH_MAX: Final = 256
 """The deepest directory; each level costs a descriptor and stack frames."""
@@ -154,12 +154,7 @@ def _readable(descriptor: int, info: os.stat_result) -> Iterator[None]:
 
 
 def _xattrs(path: str) -> list[tuple[bytes, bytes]]:
-    try:
-        names = sorted(name for name in os.listxattr(path) if name != _SELINUX_LABEL)
-    except OSError as error:
-        if error.errno != errno.ENOTSUP:
-            raise
-        return []
+    names = sorted(name for name in xattr_names(path) if name != _SELINUX_LABEL)
     return [(os.fsencode(name), os.getxattr(path, name)) for name in names]
 
 

@@ -19,13 +19,13 @@ import json
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
 from pybernetes.linux import users
-from pybernetes.linux.files import replace_file, sync_directory
+from pybernetes.linux.files import names_in, replace_file, sync_directory
 from pybernetes.linux.machine import boot_id
 from pybernetes.primitives.dataclass import dataclass
 
@@ -97,16 +97,9 @@ class LayerStore:
                 self._hide_layer(name)  # it is in use, so the user has tried to delete the store
             boot_file.write_bytes(boot)
 
-    @contextmanager
-    def exclusive(self) -> Iterator[None]:
+    def exclusive(self) -> AbstractContextManager[object]:
         """Exclude other changes to the records of all clusters, and the removal of layers."""
-        descriptor = folders.lock(self.path / "layers", folders.EXCLUSIVE, wait=True)
-        try:
-            yield
-        finally:
-            if descriptor is not None:
-                fcntl.flock(descriptor, fcntl.LOCK_UN)  # another thread may have forked
-                os.close(descriptor)
+        return folders.locked(self.path / "layers", folders.EXCLUSIVE, wait=True)
 
     def register(self, directory: Path) -> None:
         """Keep the layers of the image records in a directory, for as long as it exists."""
@@ -151,7 +144,7 @@ class LayerStore:
     def finish(self, layer: str, descriptor: int) -> None:
         """Seal a layer and move it into place, keeping a shared lock on it; this may be slow."""
         seal = seals.compute(descriptor, mirror=kind() == ROOT_KIND)
-        folders.share(descriptor)
+        fcntl.flock(descriptor, folders.SHARED)
         with self.exclusive():
             self._write_seal(layer, seal)
             (self.path / "making" / layer).rename(self.layer(layer))
@@ -225,11 +218,9 @@ class LayerStore:
     def migrate(self) -> None:
         """Seal the layers of older releases; this may be slow."""
         for name in (x for x in self.names() if _is_from_0_3(x) and self.entries(x) is None):
-            if (descriptor := folders.lock(self.layer(name), folders.SHARED)) is not None:
-                try:
+            with folders.locked(self.layer(name), folders.SHARED) as descriptor:
+                if descriptor is not None:
                     self.check(name, descriptor)
-                finally:
-                    os.close(descriptor)
 
     def sizes(self) -> tuple[dict[str, int], set[str]]:
         """Return the size of each layer, and the layers that a cluster refers to."""
@@ -252,11 +243,10 @@ class LayerStore:
 
         with self.exclusive():  # new layers stay locked until they are recorded
             self._hide_unlocked(choose(self.names() - self._referenced()))
-            names = self.names()
-            for path in (each for each in _entries(self.path / "seals") if each.name not in names):
-                path.unlink(missing_ok=True)
+            for name in {*names_in(self.path / "seals")} - self.names():
+                (self.path / "seals" / name).unlink(missing_ok=True)
         errors = []
-        for path in _entries(self.path / "making"):
+        for path in (self.path / "making" / each for each in names_in(self.path / "making")):
             if path.is_file():  # earlier releases staged records here
                 path.unlink(missing_ok=True)
             elif (descriptor := folders.lock(path, folders.EXCLUSIVE)) is not None:
@@ -270,7 +260,7 @@ class LayerStore:
     def _referenced(self) -> set[str]:
         """Return the layers of all clusters' images, and forget the clusters that are gone."""
         directories = [self.path / "images"]
-        for link in _entries(self.path / "clusters"):
+        for link in (self.path / "clusters" / each for each in names_in(self.path / "clusters")):
             if link.exists():
                 directories.append(link)
             else:
@@ -282,11 +272,9 @@ class LayerStore:
     def _hide_unlocked(self, names: Collection[str]) -> None:
         """Move layers to `making/` for removal, unless they are in use."""
         for name in names:
-            if (descriptor := folders.lock(self.layer(name), folders.EXCLUSIVE)) is not None:
-                try:
+            with folders.locked(self.layer(name), folders.EXCLUSIVE) as descriptor:
+                if descriptor is not None:
                     self._hide_layer(name)
-                finally:
-                    os.close(descriptor)
         if names:  # or a power failure could leave a marker beside a half-removed layer
             sync_directory(self.path / "flushed")
 
@@ -319,7 +307,7 @@ class LayerStore:
 
     def names(self) -> set[str]:
         """Return the names of all layers."""
-        return {each.name for each in _entries(self.path / "layers")}
+        return {*names_in(self.path / "layers")}
 
     def _marker(self, name: str) -> Path:
         return self.path / "flushed" / name
@@ -337,12 +325,5 @@ def _is_final(seal: Seal | None) -> bool:
 
 def records(directory: Path) -> Iterator[dict[str, Any]]:
     """Yield the records in a directory. Raises OSError if it exists but cannot be read."""
-    paths = (each for each in _entries(directory) if each.suffix == ".json")
+    paths = (directory / each for each in names_in(directory) if each.endswith(".json"))
     yield from filter(None, map(read_record, paths))
-
-
-def _entries(directory: Path) -> list[Path]:
-    try:
-        return list(directory.iterdir())
-    except FileNotFoundError:
-        return []

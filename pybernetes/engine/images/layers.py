@@ -42,7 +42,6 @@ Content = Callable[[Blob], AsyncGenerator[bytes, None]]
 class Layer:
     """One layer of an image."""
 
-    name: str
     blob: Blob
     diff_id: str
     """The digest of the uncompressed tar."""
@@ -65,10 +64,8 @@ async def ensure(
     last: asyncio.Task[None] | None = None
     try:
         async with TaskGroup() as group:
-            for number, (name, blob, diff_id) in enumerate(
-                zip(names, blobs, diff_ids, strict=True)
-            ):
-                layer = Layer(name, blob, diff_id, names[:number][::-1])
+            for at, name in enumerate(names):
+                layer = Layer(blobs[at], diff_ids[at], names[:at][::-1])
                 fill = partial(_fill, store, layer, content, semaphore, last)
                 last = group.create_task(_ensure_layer(store, name, fill, locks))
     except ExceptionGroup as errors:
@@ -117,12 +114,12 @@ async def _ensure_layer(
             locks.callback(os.close, lock)
             if store.layers.check(name, lock):
                 return True
-        if started := store.begin(name):
+        if started := store.layers.begin(name):
             pending.append(started)
         return bool(pending)
 
     def finish() -> None:
-        store.finish(name, pending[0][1])
+        store.layers.finish(name, pending[0][1])
         locks.callback(os.close, pending.pop()[1])
 
     try:
@@ -134,7 +131,7 @@ async def _ensure_layer(
         await in_thread(finish)
     finally:
         if pending:
-            await in_thread(store.abandon, *pending[0])
+            await in_thread(store.layers.abandon, *pending[0])
 
 
 async def _unpack(
@@ -217,7 +214,7 @@ def _inherit(top: Path, lower: Path, parts: Sequence[str]) -> bool:
         with suppress(PermissionError):  # rootless, all files may have the same owner
             os.fchown(opened[-1], parent_stat.st_uid, parent_stat.st_gid)
         os.fchmod(opened[-1], stat.S_IMODE(parent_stat.st_mode))
-    except (FileNotFoundError, NotADirectoryError, OSError):
+    except OSError:
         return False
     finally:
         for each in opened:

@@ -11,7 +11,7 @@ import stat
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..host.folders import DIRECTORY_FLAGS
+from ..host.folders import DIRECTORY_FLAGS, xattr_names
 
 OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
 """Root's overlays read the first; other overlays and the tracer read the second."""
@@ -45,7 +45,7 @@ def compute(layer: int, *, mirror: bool = False) -> Seal:
         if mirror and _mirror(directory, "opaque") == b"x":  # it has xattr whiteouts
             for name in (name for name, each in files if stat.S_ISREG(each.st_mode)):
                 _mirror(f"/proc/self/fd/{directory}/{name}", "whiteout")
-        if OPAQUE in _xattrs(directory):
+        if OPAQUE in xattr_names(directory):
             opaque += 1
         for name, each in files:
             has_data = stat.S_ISREG(each.st_mode) and each.st_size
@@ -79,7 +79,7 @@ def _walk(top: int) -> Iterator[tuple[str, int, list[tuple[str, os.stat_result]]
 
 def _mirror(file: int | str, name: str) -> bytes:
     """Give a file both variants of an overlay xattr if it has one; return the value."""
-    present = _xattrs(file)
+    present = xattr_names(file)
     for source, target in (OVERLAY_XATTRS, OVERLAY_XATTRS[::-1]):
         if source + name in present:
             value = os.getxattr(file, source + name)
@@ -90,12 +90,3 @@ def _mirror(file: int | str, name: str) -> bytes:
                     raise
             return value
     return b""
-
-
-def _xattrs(file: int | str) -> list[str]:
-    try:
-        return os.listxattr(file)
-    except OSError as error:
-        if error.errno != errno.ENOTSUP:
-            raise
-        return []

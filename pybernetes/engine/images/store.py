@@ -97,17 +97,13 @@ class Store:
         for name in ("images", "names"):
             (self.path / name).mkdir(parents=True, exist_ok=True, mode=0o700)
         self.path.chmod(0o700)
-        descriptor = folders.lock(self.path / "images", folders.EXCLUSIVE, wait=True)
-        try:
+        with folders.locked(self.path / "images", folders.EXCLUSIVE, wait=True):
             chosen = self._chosen()
             shared = location.for_new_cluster(self.path) if may_share and not chosen else None
             self.layers = chosen or LayerStore(shared or self.path, is_shared=shared is not None)
             self.layers.open()
             if shared is not None:
                 replace_file(self.path / "shared", os.fsencode(shared), fsync=False)
-        finally:
-            if descriptor is not None:
-                os.close(descriptor)
         with self.layers.exclusive():
             self.layers.register(self.path / "images")
 
@@ -123,11 +119,7 @@ class Store:
         """Look up an image by fully qualified name or ID."""
         entry = {"id": name} if name.startswith("sha256:") else read_record(self._name(name))
         record = read_record(self._image(entry["id"])) if entry else None
-        if (
-            not entry
-            or not record
-            or not all(self.layer(each).exists() for each in record["layers"])
-        ):
+        if not (entry and record and all(self.layer(x).exists() for x in record["layers"])):
             return None
         return StoredImage(
             id=entry["id"],
@@ -251,9 +243,9 @@ class Store:
         """Remove an image's records and return its layers; None if it is in use."""
         layers: list[str] = (read_record(self._image(id)) or {}).get("layers", [])
         if layers and self.layer(layers[0]).exists():
-            if (descriptor := folders.lock(self.layer(layers[0]), folders.EXCLUSIVE)) is None:
-                return None
-            os.close(descriptor)
+            with folders.locked(self.layer(layers[0]), folders.EXCLUSIVE) as descriptor:
+                if descriptor is None:
+                    return None
         for each in names:
             self._name(each["name"]).unlink(missing_ok=True)
         self._image(id).unlink(missing_ok=True)
@@ -298,18 +290,6 @@ class Store:
         with suppress(DamagedImage):
             return image.layers[0].startswith(kind()) and self.hold_all(image, locks)
         return False
-
-    def begin(self, layer: str) -> tuple[Path, int] | None:
-        """See `LayerStore.begin`."""
-        return self.layers.begin(layer)
-
-    def abandon(self, path: Path, descriptor: int) -> None:
-        """See `LayerStore.abandon`."""
-        self.layers.abandon(path, descriptor)
-
-    def finish(self, layer: str, descriptor: int) -> None:
-        """See `LayerStore.finish`."""
-        self.layers.finish(layer, descriptor)
 
     def _image(self, id: str) -> Path:
         return self.path / "images" / f"{id.partition(':')[2]}.json"

@@ -27,15 +27,7 @@ from tarfile import TarInfo
 from typing import IO, Any, cast
 
 from pybernetes.linux import capabilities, namespaces, users
-from pybernetes.linux.capabilities import (
-    CHOWN,
-    DAC_OVERRIDE,
-    FOWNER,
-    FSETID,
-    MKNOD,
-    SETFCAP,
-    SYS_ADMIN,
-)
+from pybernetes.linux.capabilities import DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP, SYS_ADMIN
 from pybernetes.linux.machine import is_gvisor
 
 CHUNK = 1 << 20
@@ -347,7 +339,8 @@ def confine(directory: str) -> tuple[users.Ids, str]:
     sys.meta_path.clear()  # an import would run the layer's code
     # Without overlays, containers have a single user, which must own every file.
     has_overlay = capabilities.has(SYS_ADMIN) and not is_sandboxed
-    capabilities.keep_now((*KEPT_CAPABILITIES, *((SYS_ADMIN, CHOWN) if has_overlay else ())))
+    for_overlay = (SYS_ADMIN, capabilities.CHOWN) if has_overlay else ()
+    capabilities.keep_now((*KEPT_CAPABILITIES, *for_overlay))
     return last_ids, top
 
 

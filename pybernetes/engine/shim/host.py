@@ -10,17 +10,7 @@ from functools import cache
 
 from pybernetes.linux import namespaces, users
 from pybernetes.linux.libc import call, libc
-from pybernetes.linux.mounting import (
-    MS_NODEV,
-    MS_NOSUID,
-    MS_RDONLY,
-    MS_REC,
-    MS_SLAVE,
-    change,
-    mount,
-    mount_overlay,
-    opened,
-)
+from pybernetes.linux.mounting import MS, change, mount, mount_overlay, opened
 
 from ..spec import Spec
 
@@ -46,7 +36,7 @@ def mount_public(source: str, work_dir: str) -> str:
             os.setgroups([])
         users.set_owner(NOBODY)
         try:
-            mount_overlay([top, bottom], f"{work_fd}/public", MS_RDONLY)
+            mount_overlay([top, bottom], f"{work_fd}/public", MS.RDONLY)
         finally:
             users.set_owner(0)
     return f"{work_dir}/public"
@@ -83,7 +73,7 @@ def mask(paths: Sequence[str]) -> list[str]:
                 covered.append(path)
     for path in covered:
         try:
-            mount("tmpfs", path, "tmpfs", MS_NOSUID | MS_NODEV, "mode=1777,size=64m")
+            mount("tmpfs", path, "tmpfs", MS.NOSUID | MS.NODEV, "mode=1777,size=64m")
         except OSError:
             if os.path.exists(path):
                 raise
@@ -95,7 +85,7 @@ def isolate(masked: Sequence[str]) -> None:
     if os.geteuid() != 0:  # a process in a user namespace cannot inspect those outside it
         users.enter(os.geteuid(), os.getegid())
     namespaces.unshare(namespaces.MOUNT)
-    change("/", MS_REC | MS_SLAVE)
+    change("/", MS.REC | MS.SLAVE)
     mask(masked)
 
 
@@ -111,8 +101,7 @@ def is_isolated(spec: Spec) -> bool:
 
 
 def forbid_inspecting_others() -> None:
-    """Deny root access to other processes' /proc/PID/root, environ and mem, if Landlock is
-    available.
+    """With Landlock, deny root access to other processes' /proc/PID/root, environ and mem.
 
     A process in a Landlock domain can trace only those in the same one. This domain allows all
     access to files.

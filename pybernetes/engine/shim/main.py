@@ -4,7 +4,7 @@ import os
 import sys
 
 sys.path.append(os.path.abspath(f"{__file__}/../../../.."))  # a bare interpreter has no packages
-from pybernetes.linux.mounting import MS_RDONLY, copy_mount
+from pybernetes.linux.mounting import MS, copy_mount
 
 
 def protect() -> None:
@@ -13,10 +13,10 @@ def protect() -> None:
     During an exec, container processes can reach it through /proc/PID/exe, and root in a container
     could otherwise overwrite the host's binary.
     """
-    if os.statvfs("/proc/self/exe").f_flag & MS_RDONLY:
+    if os.statvfs("/proc/self/exe").f_flag & MS.RDONLY:
         return
     try:
-        copy = copy_mount(os.path.realpath("/proc/self/exe"), MS_RDONLY, deep=False)
+        copy = copy_mount(os.path.realpath("/proc/self/exe"), MS.RDONLY, deep=False)
     except OSError:  # without the right to mount, root's files are not at risk
         return
     os.execv(f"/proc/self/fd/{copy}", sys.orig_argv)

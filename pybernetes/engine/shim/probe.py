@@ -4,15 +4,7 @@ import errno
 import os
 
 from pybernetes.linux import namespaces, users
-from pybernetes.linux.mounting import (
-    MS_NODEV,
-    MS_NOEXEC,
-    MS_NOSUID,
-    MS_PRIVATE,
-    MS_REC,
-    change,
-    mount,
-)
+from pybernetes.linux.mounting import MS, change, mount
 
 ALLOWED, NO_USER_NAMESPACE, NO_CAPABILITIES, NO_MOUNTS, LIMIT_REACHED = range(5)
 
@@ -36,8 +28,8 @@ def probe(*, is_root: bool, extra_flags: int = 0) -> int:
         if (first := os.fork()) != 0:
             result = wait(first)
         else:  # an engine that masks parts of /proc thereby forbids mounting a new /proc
-            change("/", MS_REC | MS_PRIVATE)
-            mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC)
+            change("/", MS.REC | MS.PRIVATE)
+            mount("proc", "/proc", "proc", MS.INERT)
             result = ALLOWED
     except OSError as error:
         result = LIMIT_REACHED if error.errno == errno.ENOSPC else result

@@ -6,22 +6,7 @@ from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 
 from pybernetes.linux import users
-from pybernetes.linux.mounting import (
-    MS_BIND,
-    MS_NODEV,
-    MS_NOEXEC,
-    MS_NOSUID,
-    MS_RDONLY,
-    MS_REC,
-    MS_REMOUNT,
-    NOSUID_NODEV_NOEXEC,
-    Mounted,
-    change,
-    copy_mount,
-    mount,
-    put_mount,
-    unmount,
-)
+from pybernetes.linux.mounting import MS, Mounted, change, copy_mount, mount, put_mount, unmount
 
 from ..spec import Spec, StartError
 
@@ -61,7 +46,7 @@ def make_mount_point(path: str) -> None:
 
 def make_sys(groups: Sequence[Mounted], host_sys: str, spec: Spec) -> None:
     """Mount /sys, and below it the hierarchies that `cgroup_mounts` returned."""
-    flags = NOSUID_NODEV_NOEXEC | (0 if spec.privileged else MS_RDONLY)
+    flags = MS.INERT | (0 if spec.privileged else MS.RDONLY)
     make_mount_point("/sys")
     try:
         mount("sysfs", "/sys", "sysfs", flags)
@@ -71,14 +56,14 @@ def make_sys(groups: Sequence[Mounted], host_sys: str, spec: Spec) -> None:
         copy_sys(host_sys, flags)
     is_v1 = bool(groups) and groups[0].path != CGROUPS  # cgroup v1: one directory per hierarchy
     if is_v1:
-        mount("tmpfs", CGROUPS, "tmpfs", NOSUID_NODEV_NOEXEC, "mode=755,size=64k")
+        mount("tmpfs", CGROUPS, "tmpfs", MS.INERT, "mode=755,size=64k")
     for path, kind, options, *_ in groups:
         os.makedirs(path, exist_ok=True)
         # Rootless, a sandbox may forbid it. Programs then find no limits, as without cgroups.
         with suppress(OSError) if spec.mode.is_rootless else nullcontext():
             mount(kind, path, kind, flags, options)
     if is_v1:
-        change(CGROUPS, MS_BIND | MS_REMOUNT | flags)
+        change(CGROUPS, MS.BIND | MS.REMOUNT | flags)
 
 
 def copy_sys(host_sys: str, flags: int) -> None:
@@ -86,24 +71,24 @@ def copy_sys(host_sys: str, flags: int) -> None:
 
     In the container's cgroup namespace their roots would be `/..`, which crashes Java.
     """
-    mount("tmpfs", "/sys", "tmpfs", NOSUID_NODEV_NOEXEC, "mode=555,size=64k")
+    mount("tmpfs", "/sys", "tmpfs", MS.INERT, "mode=555,size=64k")
     os.makedirs(CGROUPS)
     for name in sorted(set(os.listdir(host_sys)) - {"fs"}):
         os.mkdir(f"/sys/{name}")
-        put_mount(copy_mount(f"{host_sys}/{name}", MS_RDONLY), f"/sys/{name}")
-    change("/sys", MS_BIND | MS_REMOUNT | flags)
+        put_mount(copy_mount(f"{host_sys}/{name}", MS.RDONLY), f"/sys/{name}")
+    change("/sys", MS.BIND | MS.REMOUNT | flags)
 
 
 def mask() -> None:
     """Mask sensitive paths and make the protected ones read-only."""
     for path in filter(os.path.exists, PROTECTED):
-        mount(path, path, flags=MS_BIND | MS_REC)
-        change(path, MS_BIND | MS_REMOUNT | MS_RDONLY | NOSUID_NODEV_NOEXEC)
+        mount(path, path, flags=MS.BIND | MS.REC)
+        change(path, MS.BIND | MS.REMOUNT | MS.RDONLY | MS.INERT)
     for path in filter(os.path.exists, MASKED):
         if os.path.isdir(path):
-            mount("tmpfs", path, "tmpfs", NOSUID_NODEV_NOEXEC | MS_RDONLY, "size=4k")
+            mount("tmpfs", path, "tmpfs", MS.INERT | MS.RDONLY, "size=4k")
         else:
-            mount("/dev/null", path, flags=MS_BIND)
+            mount("/dev/null", path, flags=MS.BIND)
 
 
 def cgroup_mounts(mounted: Sequence[Mounted]) -> list[Mounted]:
@@ -125,7 +110,7 @@ def devices(spec: Spec) -> dict[str, int]:
     mode.
     """
     sources = {**{f"/dev/{name}": f"/dev/{name}" for name in DEVICES}, **spec.devices}
-    mount("tmpfs", spec.scratch, "tmpfs", MS_NOSUID | MS_NOEXEC, "size=64k")
+    mount("tmpfs", spec.scratch, "tmpfs", MS.NOSUID | MS.NOEXEC, "size=64k")
     mount_fds = {}
     for number, (target, source) in enumerate(sources.items()):
         path, device = f"{spec.scratch}/{number}", os.stat(source)
@@ -135,7 +120,7 @@ def devices(spec: Spec) -> dict[str, int]:
         try:
             os.mknod(path, device.st_mode, device.st_rdev)
         except PermissionError:  # in a user namespace
-            mount_fds[target] = copy_mount(source, MS_RDONLY)
+            mount_fds[target] = copy_mount(source, MS.RDONLY)
         else:
             os.chown(path, device.st_uid, device.st_gid)
             os.chmod(path, stat.S_IMODE(device.st_mode))
@@ -161,7 +146,7 @@ def host_devices() -> list[Device]:
 def make_devices(spec: Spec, extra: Sequence[Device]) -> None:
     """Populate /dev with symlinks, private file systems, and the `extra` host devices."""
     make_mount_point("/dev")
-    flags = MS_NOSUID | (0 if spec.privileged else MS_NODEV)
+    flags = MS.NOSUID | (0 if spec.privileged else MS.NODEV)
     owner = spec.first_user
     mount("tmpfs", "/dev", "tmpfs", flags, f"mode=755,size=64k,uid={owner},gid={owner}")
     for name, target in LINKS.items():
@@ -170,11 +155,11 @@ def make_devices(spec: Spec, extra: Sequence[Device]) -> None:
         os.mkdir(f"/dev/{name}")
     group = f",gid={owner + TTY}" if users.last_ids().gid >= TTY else ""
     options = f"newinstance,ptmxmode=0666,mode=0620{group}"
-    mount("devpts", "/dev/pts", "devpts", MS_NOSUID | MS_NOEXEC, options)
+    mount("devpts", "/dev/pts", "devpts", MS.NOSUID | MS.NOEXEC, options)
     if not (spec.mode.is_rootless and spec.host_ipc):  # only root may mount the host's
-        mount("mqueue", "/dev/mqueue", "mqueue", NOSUID_NODEV_NOEXEC)
+        mount("mqueue", "/dev/mqueue", "mqueue", MS.INERT)
     if not spec.shm:
-        mount("tmpfs", "/dev/shm", "tmpfs", NOSUID_NODEV_NOEXEC, "mode=1777,size=64m")
+        mount("tmpfs", "/dev/shm", "tmpfs", MS.INERT, "mode=1777,size=64m")
     for path, kind, number in extra:
         os.makedirs(os.path.dirname(path), exist_ok=True)
         os.mknod(path, kind, number)

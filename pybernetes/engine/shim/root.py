@@ -12,16 +12,7 @@ from contextlib import contextmanager, nullcontext, suppress
 
 from pybernetes.linux import users
 from pybernetes.linux.mounting import (
-    MS_BIND,
-    MS_NODEV,
-    MS_NOEXEC,
-    MS_NOSUID,
-    MS_PRIVATE,
-    MS_RDONLY,
-    MS_REC,
-    MS_REMOUNT,
-    MS_SLAVE,
-    NOSUID_NODEV_NOEXEC,
+    MS,
     Mounted,
     below,
     change,
@@ -59,7 +50,7 @@ HOSTS = "/etc/hosts"
 TEMPORARY = ("/tmp", "/run", "/var/tmp")
 Tree = int | str
 """A detached mount, or the target of a symlink."""
-PROPAGATION = {"": MS_PRIVATE, "HostToContainer": MS_SLAVE, "Bidirectional": 0}
+PROPAGATION = {"": MS.PRIVATE, "HostToContainer": MS.SLAVE, "Bidirectional": 0}
 
 
 def make_root(spec: Spec) -> None:
@@ -71,7 +62,7 @@ def make_root(spec: Spec) -> None:
     mounted = below("/" if is_on_host else CGROUPS)  # every pod adds some
     extra_devices = host_devices() if spec.privileged and is_root else []
     trees = {"/dev/shm": copy_mount(spec.shm)} if spec.shm else {}
-    change("/", MS_REC | MS_PRIVATE)
+    change("/", MS.REC | MS.PRIVATE)
     trees |= devices(spec)
     overlay(spec)
     mounts = host_mounts(mounted, spec) if is_on_host and is_root else {}
@@ -81,7 +72,7 @@ def make_root(spec: Spec) -> None:
         empty = fill_with_host(mounts, shared, spec) if is_on_host else []
         writable = ["/", *(each for each in empty if not is_below(each, *dict(volumes)))]
         make_mount_point("/proc")
-        mount("proc", "/proc", "proc", NOSUID_NODEV_NOEXEC)
+        mount("proc", "/proc", "proc", MS.INERT)
         make_sys(cgroup_mounts(mounted), f"{old}/sys", spec)
         make_devices(spec, extra_devices)
         for target, tree in trees.items():
@@ -97,9 +88,9 @@ def make_root(spec: Spec) -> None:
         for path in spec.volumes:  # declared by the image; their contents are kept
             make_directory(path)
             if spec.read_only_root:
-                mount(path, path, flags=MS_BIND)
+                mount(path, path, flags=MS.BIND)
         for target in filter(is_mount, writable) if spec.read_only_root else ():
-            change(target, MS_BIND | MS_REMOUNT | MS_RDONLY | flags_of(target))
+            change(target, MS.BIND | MS.REMOUNT | MS.RDONLY | flags_of(target))
         users.set_owner(0)
 
 
@@ -118,7 +109,7 @@ def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: 
     for target in spec.hidden:
         make_directory(target)
         options = "mode=1777,size=64m" if target in TEMPORARY else home
-        mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, options)
+        mount("tmpfs", target, "tmpfs", MS.NOSUID | MS.NODEV, options)
     for target, tree_or_link in shared.items():
         if isinstance(tree_or_link, int):
             put(tree_or_link, target)
@@ -132,14 +123,14 @@ def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: 
 def overlay(spec: Spec) -> None:
     """Mount the root overlay, with the layers or the host's files as lower directories."""
     base, layers = spec.scratch, spec.layers
-    options, flags = overlay_options(spec), 0 if spec.privileged else MS_NODEV
+    options, flags = overlay_options(spec), 0 if spec.privileged else MS.NODEV
     if not layers:
         mount_scratch(spec)
         if spec.mode.is_host_root:
             top = mapped("/", base, spec)
             host.mount_writable(top, base, flags, options, public_only=spec.public_only)
         else:
-            mount(f"{base}/root", f"{base}/root", flags=MS_BIND)  # pivot_root needs a mount point
+            mount(f"{base}/root", f"{base}/root", flags=MS.BIND)  # pivot_root needs a mount point
             overlay_each(base, options)
         return
     common_dir = os.path.commonpath([os.path.dirname(each) for each in layers])
@@ -172,7 +163,7 @@ def mapped(path: str, work_dir: str, spec: Spec) -> str:
 
 def mount_scratch(spec: Spec) -> None:
     """Put the container's writable layer on a tmpfs."""
-    mount("tmpfs", spec.scratch, "tmpfs", MS_NOSUID, f"mode=755,size={spec.scratch_bytes}")
+    mount("tmpfs", spec.scratch, "tmpfs", MS.NOSUID, f"mode=755,size={spec.scratch_bytes}")
     make_scratch(spec)
 
 
@@ -198,9 +189,9 @@ def overlay_each(base: str, options: str) -> None:
                 os.mkdir(f"{base}/{each}/{name}", 0o755)
             upper = {"upperdir": f"{base}/upper/{name}", "workdir": f"{base}/work/{name}"}
             try:
-                mount_overlay([source], target, MS_NODEV, options, **upper)
+                mount_overlay([source], target, MS.NODEV, options, **upper)
             except OSError:
-                put_mount(copy_mount(source, MS_RDONLY), target)
+                put_mount(copy_mount(source, MS.RDONLY), target)
 
 
 def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
@@ -221,7 +212,7 @@ def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
                     source = host.mount_public(source, work_dir)
         elif spec.public_only and not os.stat(target).st_mode & stat.S_IROTH:
             continue
-        copies[target] = copy_mount(source, MS_RDONLY, deep=False)
+        copies[target] = copy_mount(source, MS.RDONLY, deep=False)
     return copies
 
 
@@ -233,16 +224,16 @@ def shared_trees(spec: Spec) -> dict[str, Tree]:
         if os.path.islink(path):
             trees[path] = os.readlink(path)
         elif os.path.isfile(path):
-            trees[path] = copy_mount(path, MS_RDONLY)
+            trees[path] = copy_mount(path, MS.RDONLY)
         elif os.path.isdir(path):
             lower, options = mapped_if_possible(path, work_dir, spec), overlay_options(spec)
             try:
                 top = host.mount_writable(
-                    lower, work_dir, MS_NODEV, options, public_only=spec.public_only
+                    lower, work_dir, MS.NODEV, options, public_only=spec.public_only
                 )
                 trees[path] = copy_mount(top)
             except OSError:  # rootless, a directory with mounts below it cannot be a layer
-                trees[path] = copy_mount(path, MS_RDONLY | MS_NODEV)
+                trees[path] = copy_mount(path, MS.RDONLY | MS.NODEV)
     return trees
 
 
@@ -256,8 +247,8 @@ def mapped_if_possible(path: str, work_dir: str, spec: Spec) -> str:
 
 def volume(bound: Mount, spec: Spec) -> int:
     """Clone a volume's host path with the container's mount attributes."""
-    top = MS_RDONLY if bound.read_only else 0
-    attributes = (0 if spec.privileged else MS_NODEV) | (top if bound.recursive_read_only else 0)
+    top = MS.RDONLY if bound.read_only else 0
+    attributes = (0 if spec.privileged else MS.NODEV) | (top if bound.recursive_read_only else 0)
     propagation = PROPAGATION[bound.propagation]
     with unchanged(bound.source) if bound.is_resolved else nullcontext(bound.source) as path:
         return copy_mount(path, attributes, top=top, propagation=propagation, userns=spec.userns)
@@ -321,8 +312,8 @@ def make_writable(directory: str) -> None:
     names = []
     with suppress(PermissionError):  # the directory is private, so the container gets an empty one
         names = os.listdir(directory)
-    mount(directory, original, flags=MS_BIND | MS_REC)
-    mount("tmpfs", directory, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
+    mount(directory, original, flags=MS.BIND | MS.REC)
+    mount("tmpfs", directory, "tmpfs", MS.NOSUID | MS.NODEV, "mode=755")
     for name in names:
         entry = f"{original}/{name}"
         os.symlink(os.readlink(entry) if os.path.islink(entry) else entry, f"{directory}/{name}")
@@ -330,4 +321,4 @@ def make_writable(directory: str) -> None:
 
 def flags_of(path: str) -> int:
     """Return a mount's flags, which a remount would otherwise clear."""
-    return os.statvfs(path).f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC)
+    return os.statvfs(path).f_flag & (MS.INERT)

@@ -9,7 +9,6 @@ import json
 import os
 import signal
 import socket
-from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.linux import namespaces, prctl, users
@@ -34,7 +33,8 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     with open(f"{directory}/spec.json") as file:
         spec = Spec.parse(json.load(file))
     os.umask(0o077)  # the logs must be private
-    lock_layers([*spec.layers, *spec.volume_layers])
+    for layer in (*spec.layers, *spec.volume_layers):  # nobody removes them until this exits
+        fcntl.flock(os.open(layer, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
     listener = listen(directory)
     child_streams, outputs, stdin = streams(spec)
     shim_socket, child_socket = socket.socketpair()
@@ -51,8 +51,9 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     exit_fd = exit_descriptor(pid)
     # Record the process before it execs, so that this client or the next can find it.
     record_start(directory, pid, started, boot)
-    if spec.runs_once:
-        sync(directory)
+    if spec.runs_once:  # the record must outlast a power loss
+        os.fsync(descriptor := os.open(directory, os.O_RDONLY | os.O_DIRECTORY))
+        os.close(descriptor)
     terminal, error_text = wait_for_exec(shim_socket)
     if error_text:
         os.waitpid(pid, 0)
@@ -63,12 +64,7 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     client.close()
     if terminal is not None:
         outputs, stdin = {terminal: "stdout"}, terminal if spec.stdin else None
-    log = Log(
-        f"{directory}/log",
-        spec.log_bytes_max,
-        spec.log_files_max,
-        spec.log_link,
-    )
+    log = Log(f"{directory}/log", spec.log_bytes_max, spec.log_files_max, spec.log_link)
     console = Console(log, outputs, stdin, listener, spec, terminal)
     del child_streams, shim_socket, child_socket
     gc.freeze()
@@ -82,12 +78,6 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     leftovers.end()
     record_exit(directory, spec, os.waitstatus_to_exitcode(status))
     return 0
-
-
-def lock_layers(layers: Sequence[str]) -> None:
-    """Lock an image's layers until this process exits, which prevents their removal."""
-    for each in layers:
-        fcntl.flock(os.open(each, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
 
 
 def enter_namespaces(spec: Spec) -> None:
@@ -124,13 +114,6 @@ def record_start(directory: str, pid: int, started: str, boot: str) -> None:
     write_json(f"{directory}/state.json", state._asdict())
     with suppress(PermissionError), open("/proc/self/oom_score_adj", "w") as file:
         file.write(SHIM_OOM_SCORE_ADJ)
-
-
-def sync(directory: str) -> None:
-    """Make the names in a directory outlast a power loss."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    os.fsync(descriptor)
-    os.close(descriptor)
 
 
 def record_exit(directory: str, spec: Spec, code: int) -> None:

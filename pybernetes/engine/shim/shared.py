@@ -6,11 +6,11 @@ import socket
 from contextlib import suppress
 
 from pybernetes.linux import capabilities, namespaces, prctl, users
-from pybernetes.linux.mounting import MS_BIND, MS_PRIVATE, MS_RDONLY, MS_REC, change, mount, pivoted
+from pybernetes.linux.mounting import MS, change, mount, pivoted
 
 from ..spec import StartError
+from .host import NOBODY
 
-NOBODY = 65535
 USERS = 1 << 16
 """The UIDs of a user namespace, as in the kubelet."""
 
@@ -44,7 +44,7 @@ def create_users(directory: str, first: int, client: socket.socket) -> int:
         for name in ("user", "net", "ipc"):
             path = f"{directory}/{name}ns"
             os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
-            mount(f"/proc/{pid}/ns/{name}", path, flags=MS_BIND)
+            mount(f"/proc/{pid}/ns/{name}", path, flags=MS.BIND)
     finally:
         parent_socket.close()
         os.waitpid(pid, 0)
@@ -76,8 +76,8 @@ def drop_privileges() -> None:
     if users.may_set_groups():
         os.setgroups([])
     namespaces.unshare(namespaces.MOUNT)
-    change("/", MS_REC | MS_PRIVATE)
-    mount("tmpfs", "/tmp", "tmpfs", MS_RDONLY, "size=4k")
+    change("/", MS.REC | MS.PRIVATE)
+    mount("tmpfs", "/tmp", "tmpfs", MS.RDONLY, "size=4k")
     with pivoted("/tmp"):
         capabilities.keep_after_exec(())
     os.setresgid(gid, gid, gid)

@@ -98,5 +98,5 @@ async def _main() -> None:
 if __name__ == "__main__":
     raise_descriptor_limit(tunnel.DESCRIPTORS)
     # Docker's mounts are private, and `mountPropagation` needs shared ones.
-    mounting.change("/", mounting.MS_REC | mounting.MS_SHARED)
+    mounting.change("/", mounting.MS.REC | mounting.MS.SHARED)
     asyncio.run(_main())

@@ -14,6 +14,7 @@ from shutil import rmtree
 from typing import Final
 
 from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.linux.files import names_in
 from pybernetes.logs import get_logger
 
 PODS, CONTAINERS = "pods", "containers"
@@ -36,9 +37,7 @@ def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Pa
 
 
 def add(link: Path, container_id: str) -> None:
-    """Create the directory and `containers` symlink for `link`; remove runs before the previous
-    one.
-    """
+    """Create the directory and the `containers` symlink; keep only the previous run's."""
     try:
         _add(link, container_id)
     # pods can write to this directory; a failure must not block other pods from starting
@@ -86,7 +85,7 @@ def find(data_dir: Path, uid: str, container: str, attempt: int) -> list[Path]:
 def remove(data_dir: Path, uid: str) -> None:
     """Remove the links of a pod."""
     root = root_of(data_dir)
-    for name in _names(root / PODS):
+    for name in names_in(root / PODS):
         if name.endswith(f"_{uid}"):
             _unlist(root, root / PODS / name)
             rmtree(root / PODS / name, ignore_errors=True)
@@ -102,16 +101,9 @@ def _unlist(root: Path, path: Path) -> None:
     """Remove the symlinks in `containers` that lead to a file, or into a directory."""
     target = f"../{path.relative_to(root)}/"
     pod = path.relative_to(root / PODS).parts[0].split("_")[1]
-    for name in _names(root / CONTAINERS):
+    for name in names_in(root / CONTAINERS):
         if pod.startswith(name.partition("_")[0]):  # a long name is truncated
             # another pod's link that was just removed, or a file that a pod wrote
             with suppress(OSError):
                 if f"{os.readlink(f'{root}/{CONTAINERS}/{name}')}/".startswith(target):
                     (root / CONTAINERS / name).unlink()
-
-
-def _names(directory: Path) -> list[str]:
-    try:
-        return os.listdir(directory)
-    except (FileNotFoundError, NotADirectoryError):
-        return []

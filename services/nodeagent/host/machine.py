@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.contracts import node_size
+from pybernetes.linux.files import read_if_present
 from pybernetes.linux.machine import boot_id, meminfo
 
 from ..config import Config
@@ -24,7 +25,7 @@ def measure(config: Config) -> Machine:
     """
     memory = memory_of(meminfo())
     disk = shutil.disk_usage(config.data_dir if config.data_dir.exists() else "/")
-    machine_id = _read("/etc/machine-id")
+    machine_id = read_if_present("/etc/machine-id")
     return Machine(
         cpus=node_size.cpu_milli(config.node_cpu) / 1000 or os.cpu_count() or 1,
         memory_kib=node_size.memory_kib(config.node_memory) or memory.total_kib,
@@ -33,12 +34,12 @@ def measure(config: Config) -> Machine:
         kernel=platform.release(),
         os_image=_os_release().get("PRETTY_NAME", platform.system()),
         machine_id=machine_id,
-        system_uuid=_read("/sys/class/dmi/id/product_uuid") or machine_id,
+        system_uuid=read_if_present("/sys/class/dmi/id/product_uuid") or machine_id,
         boot_id=boot_id(),
         architecture=platform.machine(),
         huge_pages={
             int(each.name.removeprefix("hugepages-").removesuffix("kB")): int(
-                _read(f"{each}/nr_hugepages") or 0
+                read_if_present(f"{each}/nr_hugepages") or 0
             )
             for each in sorted(HUGE_PAGES.glob("hugepages-*"))
         },
@@ -55,10 +56,3 @@ def _os_release() -> dict[str, str]:
         return platform.freedesktop_os_release()
     except OSError:
         return {}
-
-
-def _read(path: str) -> str:
-    try:
-        return Path(path).read_text().strip()
-    except (FileNotFoundError, PermissionError):
-        return ""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from pybernetes.linux.files import names_in
 from pybernetes.linux.libc import checked, libc
 from pybernetes.linux.pids import read_proc_file, start_time
 
@@ -150,10 +151,7 @@ def _namespaces(pid: int) -> set[str]:
 
 
 def _numbers(directory: str) -> Iterable[int]:
-    try:
-        return map(int, filter(str.isdigit, os.listdir(directory)))
-    except (FileNotFoundError, ProcessLookupError):
-        return ()
+    return map(int, filter(str.isdigit, names_in(directory)))
 
 
 def _stop_thread(pid: int, tid: int) -> None:

@@ -299,6 +299,6 @@ def _propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], N
         warn(f"{text}, so later mounts will not appear in {mount.target}; on the host, run `{fix}`")
         return ""
     if holder.path != os.path.realpath(source):
-        mounting.mount(str(source), source, flags=mounting.MS_BIND | mounting.MS_REC)
-    mounting.change(source, mounting.MS_SHARED)
+        mounting.mount(str(source), source, flags=mounting.MS.BIND | mounting.MS.REC)
+    mounting.change(source, mounting.MS.SHARED)
     return mount.propagation

@@ -18,7 +18,7 @@ def mount(layers: Sequence[Path], target: Path) -> Path:
         return target
     if len(layers) > 1:
         options = ["userxattr"] if user_namespace.is_inside() else []
-        mounting.mount_overlay(layers, target, mounting.MS_RDONLY, *options)
+        mounting.mount_overlay(layers, target, mounting.MS.RDONLY, *options)
         return target
     descriptor = os.open(layers[0], O_PATH | os.O_CLOEXEC)
     try:

@@ -50,7 +50,7 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
         if target.is_dir():
             target.rmdir()
         target.touch()
-    mounting.mount(path_of(descriptor), target, flags=mounting.MS_BIND | mounting.MS_REC)
+    mounting.mount(path_of(descriptor), target, flags=mounting.MS.BIND | mounting.MS.REC)
     return target
 
 

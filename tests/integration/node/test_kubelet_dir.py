@@ -45,9 +45,9 @@ PYTHON = {sys.prefix, sys.base_prefix, str(Path(csi_driver.__file__).parents[2])
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """A cluster whose data directory is on a shared mount, whatever the host's are."""
     top = tmp_path_factory.mktemp("shared")
-    mounting.mount(str(top), top, flags=mounting.MS_BIND)
+    mounting.mount(str(top), top, flags=mounting.MS.BIND)
     try:
-        for flags in (mounting.MS_PRIVATE, mounting.MS_SHARED):
+        for flags in (mounting.MS.PRIVATE, mounting.MS.SHARED):
             mounting.mount("none", top, flags=flags)
         with running(LocalCluster(top / "c")) as cluster:
             yield cluster

@@ -9,14 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.linux.mounting import mount
+from pybernetes.linux.mounting import MS, mount
 from pybernetes.linux.namespaces import MOUNT, NET, unshare
 from pybernetes.linux.netlink import Netlink
 from tests.support import requirements
 
 from .groups import needs_host
 
-MS_REC, MS_SLAVE = 0x4000, 0x80000
 LOOPBACK_INDEX = 1
 
 _has_started = False
@@ -34,7 +33,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> None:
 def leave_host() -> None:
     """Move this thread to a network without a route out, and to mounts with an empty /run."""
     unshare(NET | MOUNT)
-    mount("none", Path("/"), flags=MS_REC | MS_SLAVE)
+    mount("none", Path("/"), flags=MS.REC | MS.SLAVE)
     # The host's container engines would not see this worker's mounts.
     mount("tmpfs", Path("/run"), "tmpfs", options="mode=755")
     os.environ.pop("DOCKER_HOST", None)

@@ -85,11 +85,6 @@ def seccomp_filter(traced: Iterable[int]) -> bytes:
         if number in (CPU.numbers["sendto"], CPU.numbers["recvfrom"]):  # not as `send` and `recv`
             action = [(LOAD, 0, 0, SIXTH_ARGUMENT_AT), (IF_EQUAL, 0, 1, 0), allow, *action]
         if number == CPU.numbers["getsockopt"]:
-            action = [
-                (LOAD, 0, 0, THIRD_ARGUMENT_AT),
-                (IF_EQUAL, 1, 0, SO_PEERCRED),
-                allow,
-                *action,
-            ]
+            action[:0] = [(LOAD, 0, 0, THIRD_ARGUMENT_AT), (IF_EQUAL, 1, 0, SO_PEERCRED), allow]
         steps += [(IF_EQUAL, 0, len(action), number), *action]
     return b"".join(struct.pack("HBBI", *each) for each in (*steps, allow))

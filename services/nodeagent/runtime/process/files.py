@@ -17,6 +17,7 @@ from typing import Any
 
 from pybernetes.engine.container import Container, read_record, write_record
 from pybernetes.engine.spec import Spec
+from pybernetes.linux.files import names_in
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
@@ -128,7 +129,7 @@ class PodFiles:
     def runs(self, name: str) -> list[Container]:
         """Return the runs of a container, oldest first."""
         directory = self.path / "containers" / name
-        attempts = sorted(int(each) for each in _names(directory) if each.isdigit())
+        attempts = sorted(int(each) for each in names_in(directory) if each.isdigit())
         return [Container(directory / str(attempt)) for attempt in attempts]
 
     def outdated_runs(self, name: str, attempt: int) -> list[Container]:
@@ -143,7 +144,7 @@ class PodFiles:
 
     def all_runs(self) -> Iterator[Container]:
         """Yield every run of every container."""
-        for container in sorted(_names(self.path / "containers")):
+        for container in sorted(names_in(self.path / "containers")):
             yield from self.runs(container)
 
     def storage(self) -> dict[str, Storage]:
@@ -168,14 +169,6 @@ class PodFiles:
             sandbox=Sandbox(sandbox["ip"], self._created_at()) if sandbox else None,
             runs={name: tuple(container_runs) for name, container_runs in runs.items()},
         )
-
-
-def _names(directory: Path) -> list[str]:
-    """List a directory; empty if it does not exist."""
-    try:
-        return os.listdir(directory)
-    except FileNotFoundError:
-        return []
 
 
 def _is_of_this_boot(record: Mapping[str, Any]) -> bool:

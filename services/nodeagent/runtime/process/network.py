@@ -188,7 +188,7 @@ def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
 def _unshare(path: Path, kind: int, name: str) -> None:
     """Run in a dedicated thread, which stays in the new namespace."""
     namespaces.unshare(kind)
-    mounting.mount(f"/proc/thread-self/ns/{name}", path, flags=mounting.MS_BIND)
+    mounting.mount(f"/proc/thread-self/ns/{name}", path, flags=mounting.MS.BIND)
 
 
 def _join(

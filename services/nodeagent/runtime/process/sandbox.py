@@ -29,7 +29,7 @@ def create_shared(files: PodFiles) -> None:
     if not files.ipcns.exists():
         unshare_to(files.ipcns, namespaces.IPC, "ipc")
     files.shm.mkdir()
-    mounting.mount("shm", files.shm, "tmpfs", mounting.NOSUID_NODEV_NOEXEC, SHM_OPTIONS)
+    mounting.mount("shm", files.shm, "tmpfs", mounting.MS.INERT, SHM_OPTIONS)
 
 
 def remove_shared(files: PodFiles) -> None:

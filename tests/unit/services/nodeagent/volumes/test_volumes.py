@@ -323,7 +323,7 @@ def test_volume_removal_does_not_delete_mounted_data(root: Path, tmp_path: Path)
     mounted.append({"name": "work", "mountPath": "/work"})
     bind(root, pod({"volumeMounts": mounted}, volumes=[host, WORK]))
     (root / "work" / "here").mkdir()
-    mounting.mount(str(host_dir), root / "work" / "here", flags=mounting.MS_BIND)
+    mounting.mount(str(host_dir), root / "work" / "here", flags=mounting.MS.BIND)
     (root / "work" / "link").symlink_to(host_dir)
     (root / "termination_messages").mkdir()
     files.release(root)
@@ -415,7 +415,7 @@ def test_propagation_from_a_private_mount_warns_unless_it_is_bidirectional(
     (disk := tmp_path / "disk").mkdir()
     mounting.mount_memory(disk, "size=4096")
     try:
-        mounting.mount("none", disk, flags=mounting.MS_PRIVATE)
+        mounting.mount("none", disk, flags=mounting.MS.PRIVATE)
         mount, warnings = Mount("v", "/v", "", False, propagation="HostToContainer"), list[str]()
         assert files.bind(root, "main", [mount], {"v": disk}, warnings.append) == [
             BoundMount(str(disk), "/v")
