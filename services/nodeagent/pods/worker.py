@@ -7,7 +7,6 @@ so a lost or duplicated wake-up is harmless.
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
-from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING
@@ -25,6 +24,7 @@ from pybernetes.tasks import TaskGroup, until_tick_s
 
 from ..boundaries import contained, raising
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
+from ..core.pods.conditions import had_sandbox
 from ..core.pods.decide import decide
 from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
@@ -343,7 +343,7 @@ class PodWorker:
 
     async def _perform_and_report(self, plan: Plan, observed: Observed) -> None:
         """Perform a plan, with interim status updates if it takes long."""
-        reporting = self._probes.tasks.create_task(self._report_progress(), name="telling")
+        reporting = self._probes.tasks.create_task(self._report_progress(plan), name="interim")
         try:
             await self._perform_all(plan, observed)
         except Rejected as error:
@@ -355,14 +355,14 @@ class PodWorker:
         finally:
             reporting.cancel()
 
-    async def _report_progress(self) -> None:
+    async def _report_progress(self, plan: Plan) -> None:
         await asyncio.sleep(INTERIM_REPORT_S)
         while True:
             self._poked.clear()
             with contained("status update", pod=self._pod.metadata.name):
                 try:
                     inputs = await self._observe()
-                    await self._report(inputs, replace(decide(inputs), terminal="", ending=None))
+                    await self._report(inputs, decide(inputs).during(plan))
                 except ApiError as error:
                     name = self._pod.metadata.name
                     log.debug("cannot update pod status", pod=name, why=error.message)
@@ -393,7 +393,7 @@ class PodWorker:
             case RemoveSandbox():
                 await self._actions.remove(self._pod)
             case CreateSandbox():
-                if observed.runs:
+                if observed.runs or had_sandbox(self._pod):
                     text = "Pod sandbox changed, it will be killed and re-created."
                     self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
                 try:

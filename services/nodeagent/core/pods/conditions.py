@@ -66,6 +66,12 @@ def is_initialised(pod: Pod, status: ContainerStatus) -> bool:
     return bool(status.started) if is_sidecar(container) else status.ready
 
 
+def had_sandbox(pod: Pod) -> bool:
+    """Return whether the pod's status shows a sandbox."""
+    true = (each.type for each in pod.status.conditions if each.status == "True")
+    return "PodReadyToStartContainers" in true
+
+
 def has_started(mains: Sequence[ContainerStatus]) -> bool:
     """Return whether any regular container has ever run."""
     return any(each.container_id for each in mains)

@@ -99,14 +99,16 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
 def _final_status(report: Report, name: str) -> ContainerStatus | None:
     """Return what a finished pod's container last showed: the runtime may have lost it since."""
     pod = report.inputs.pod
-    status, is_finished = pod.status, is_terminal(pod) or report.plan.terminal
+    status, is_deleted = pod.status, pod.metadata.deletion_timestamp is not None
     reported = (
         *status.init_container_statuses,
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
     last = (each for each in reported if each.name == name and not each.state.running)
-    return next(last, None) if is_finished else None
+    return (
+        next(last, None) if is_terminal(pod) or (report.plan.terminal and not is_deleted) else None
+    )
 
 
 def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:

@@ -1,7 +1,7 @@
 """The steps of a pod's plan, and the inputs that a decision depends on."""
 
 from collections.abc import Mapping
-from dataclasses import field, fields
+from dataclasses import field, fields, replace
 from datetime import datetime
 
 from pybernetes.api.core_v1 import Pod, ResourceRequirements
@@ -96,6 +96,16 @@ class Plan:
     terminal: str = ""
     """Succeeded or Failed, once no container will ever run again."""
     ending: PodFailure | None = None
+
+    def during(self, running: "Plan") -> "Plan":
+        """Return what an interim status shows of this plan, while an earlier one is performed.
+
+        A container that is being replaced waits: the API would not let it leave `terminated`.
+        """
+        stopped = {each.name for each in running.steps if isinstance(each, StopContainer)}
+        started = {each.name for each in running.steps if isinstance(each, StartContainer)}
+        waiting = dict.fromkeys(stopped & started, ("ContainerCreating", "")) | {**self.waiting}
+        return replace(self, terminal="", ending=None, waiting=waiting)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from pybernetes.api.core_v1 import (
+    Container,
     ContainerState,
     ContainerStateTerminated,
     ContainerStatus,
@@ -31,6 +32,7 @@ from .observed import UNKNOWN, UNKNOWN_CODE
 from .plan import Inputs
 from .qos import qos_class
 from .resize import condition_deletions
+from .restarts import RESTART_ALL, restarts
 
 NEVER_RAN = ContainerState(
     terminated=ContainerStateTerminated(
@@ -70,7 +72,7 @@ def status(report: Report) -> PodStatus:
         pod_ip=ip,
         pod_ips=(PodIP(ip=ip),) if ip else (),
         start_time=start_time(inputs),
-        init_container_statuses=inits,
+        init_container_statuses=_still_terminated(pod, inits),
         container_statuses=mains,
         ephemeral_container_statuses=tuple(
             replace(container_status(report, each, init=False), ready=False, started=None)
@@ -119,6 +121,28 @@ def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
         for container, each in zip(pod.spec.init_containers, inits, strict=True)
     )
     return "Pending" if is_initialising or not all(x.container_id for x in mains) else "Running"
+
+
+def _still_terminated(pod: Pod, inits: Statuses) -> Statuses:
+    """Hide that an init container runs again after a reboot, if the API would refuse that.
+
+    Differs: a kubelet reports no status at all until it has finished.
+    """
+    spec, reported = pod.spec, {each.name: each for each in pod.status.init_container_statuses}
+    rules = (
+        x for each in (*spec.init_containers, *spec.containers) for x in each.restart_policy_rules
+    )
+    may_restart_all = any(each.action == RESTART_ALL for each in rules)
+
+    def shown(container: Container, new: ContainerStatus) -> ContainerStatus:
+        old = reported.get(new.name, new)
+        if new.state.terminated or old.state.terminated is None or may_restart_all:
+            return new
+        return (
+            new if restarts(container, spec.restart_policy, old.state.terminated.exit_code) else old
+        )
+
+    return tuple(map(shown, spec.init_containers, inits))
 
 
 def _aborted(inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:

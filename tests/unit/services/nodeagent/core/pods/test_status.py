@@ -14,7 +14,7 @@ from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
 from pybernetes.services.nodeagent.core.pods.events import events_of
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase, Sandbox
-from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan
+from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan, StartContainer, StopContainer
 from pybernetes.services.nodeagent.core.pods.probes import Health
 from pybernetes.services.nodeagent.core.pods.status import guard_phase, status, status_patch
 from tests.support.builders import pod_tree
@@ -82,6 +82,35 @@ def test_after_a_reboot_a_pod_is_pending_until_its_sidecar_has_started(is_starte
     health = {"side": Health(started=is_started, ready=False)}
     inputs = Inputs(pod, Observed(Sandbox("10.0.0.2", created_at=boot), runs), health, {}, boot)
     assert status(Report(inputs, decide(inputs), "10.0.0.1")).phase == phase
+
+
+def test_a_container_that_is_being_replaced_is_not_shown_as_terminated() -> None:
+    pod = msgspec.convert(pod_tree(uid="u", restartPolicy="Never"), Pod)
+    inputs = Inputs(
+        pod, Observed(Sandbox("10.0.0.2"), {"main": (run("main", code=1),)}), {}, {}, NOW
+    )
+    replacing = Plan((StopContainer("main", 30, ""), StartContainer("main", 1)))
+    shown = status(Report(inputs, decide(inputs).during(replacing), "10.0.0.1"))
+    assert (shown.phase, shown.container_statuses[0].state.terminated) == ("Running", None)
+
+
+async def test_a_completed_init_container_stays_terminated_while_it_runs_again() -> None:
+    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    inits = [{"name": "init", "image": "i"}]
+    api.put(Pod, pod_tree("web", uid="u", initContainers=inits, restartPolicy="OnFailure"))
+    boot, done = NOW + timedelta(hours=1), replace(run("init", code=0), finished_at=NOW)
+    again = replace(run("init"), attempt=1, started_at=boot)
+    shown = []
+    for at, runs in (
+        (NOW, {"init": (done,), "main": (run("main"),)}),
+        (boot, {"init": (done, again), "main": (run("main", code=137),)}),
+    ):
+        pod = api.get(Pod, "web", "default")
+        inputs = Inputs(pod, Observed(Sandbox("10.0.0.2", at), runs), {}, {}, at)
+        new = status(Report(inputs, decide(inputs), "10.0.0.1"))
+        api.store.patch(ref, status_patch(pod, new), "strategic", "status")
+        shown += [(new.phase, new.init_container_statuses[0].state.terminated is not None)]
+    assert shown == [("Running", True), ("Pending", True)]
 
 
 def interim_status(pod: Pod, *runs: ContainerRun) -> PodStatus:
