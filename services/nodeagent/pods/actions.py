@@ -210,7 +210,11 @@ class PodActions:
             raise env.ConfigError(f"unable to find target container {target}")
         files = await in_thread(env_files.read, self.pod_dir(pod), container)
         references = replace(references, files=files)
-        variables = env.environment(pod, container, references, self.config.node_ip, ip)
+        try:
+            variables = env.environment(pod, container, references, self.config.node_ip, ip)
+        except env.ConfigError:  # as in the kubelet, the error of a volume comes first
+            await self.volumes.bind(pod, Container(name=container.name), {}, references, ip)
+            raise
         bound = await self.volumes.bind(pod, container, variables, references, ip)
         termination_mounts = termination.mount(self.pod_dir(pod), container, attempt, bound.mounts)
         names, edits = await self.devices.edits(pod, container)

@@ -339,6 +339,7 @@ async def test_change_first_seen_in_a_status_update_response_is_handled(
 
 async def test_a_pod_that_waits_for_a_volume_has_no_address_and_ends_with_137(node) -> None:
     main = container("main", SLEEP, volumeMounts=[{"name": "v", "mountPath": "/mnt"}])
+    main["envFrom"] = [{"configMapRef": {"name": "no"}}]
     node.run("unmounted", containers=[main], volumes=[{"name": "v", "configMap": {"name": "no"}}])
     await node.watch_until(lambda: "FailedMount" in dict(node.events("unmounted")))
     node.change("unmounted", {"spec": {"activeDeadlineSeconds": 1}})
