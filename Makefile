@@ -194,7 +194,7 @@ fuzz: setup  ## fuzz a test API server with requests generated from its OpenAPI 
 	$(BIN)/python -m tests.support.api_fuzz --seconds $(SECONDS) --seed $(SEED)
 
 .PHONY: differential
-differential: setup  ## play generated histories on our API server and controllers, and on Kubernetes' (SEEDS=1-10 PART=api|controllers KUBE_CONTROLLER_MANAGER=FILE)
+differential: setup  ## play generated histories on our API server, controllers and node, and on Kubernetes' (SEEDS=1-10 PART=api|controllers|node KUBE_CONTROLLER_MANAGER=FILE KUBELET=FILE)
 	$(BIN)/python -m tests.support.differential $(SEEDS) $(PART:%=--of %)
 
 simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF=store|rollbacks|autoscaling)
@@ -230,7 +230,8 @@ bench: setup  ## run most benchmarks, and print their figures (25 minutes)
 bench-ratios: export RECORD = 1
 bench-ratios: export PATH := $(CURDIR)/.clients/bin:$(PATH)
 bench-ratios: BENCH = $(BIN)/python tests/benchmarks/bench_
-bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, 50 minutes)
+bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, an hour)
+	$(BENCH)kubernetes.py
 	$(BENCH)cluster.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)copies.py
