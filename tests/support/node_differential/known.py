@@ -39,11 +39,11 @@ def _reboot(ours: State, reference: State) -> list[str]:
         code = key.replace(".reason", ".exitCode")
         reference[key] = "ContainerStatusUnknown"
         reference[code] = {255: 137}.get(reference[code], reference[code])
-    if not lost:
-        return []
-    # The kubelet then removes the runs of init containers, and mounts before its caches are filled.
+    # The kubelet removes the runs of init containers, and mounts before its caches are filled.
+    removed = [key for key in reference if reference[key] == [NO_LOG]]
+    if not reference.get("rebooted"):
+        return removed
     counts = (key for key in ours if key.startswith("init") and key.endswith("restartCount"))
-    removed = (key for key in reference if reference[key] == [NO_LOG])
     early = {"event Warning FailedMount"} - ours.keys()
     return [*(key for key in counts if reference.get(key, 0) < ours[key]), *removed, *early]
 

@@ -39,6 +39,8 @@ class Side:
         """Every version of each pod, by name."""
         self.events: dict[str, dict[str, Json]] = defaultdict(dict)
         """By the pod's name and their own."""
+        self.rebooted: set[str] = set()
+        """The pods that are older than the last reboot."""
         self._release = release
         self._resource_versions = {"pods": "", "events": ""}
 
@@ -74,6 +76,7 @@ class Side:
 
     def reboot(self) -> None:
         """Cut the power, and start again."""
+        self.rebooted = {name for name, versions in [*self.versions.items()] if versions}
         self.machine.power_off()
         self.machine.boot()
         self.up()

@@ -40,7 +40,7 @@ def state_of(side: Side, name: str) -> State:
     """Return the status and the event reasons of a pod."""
     if not (versions := side.versions[name]):
         return {}
-    state = {**_status(orjson.dumps(versions[-1]["status"]))}
+    state = {**_status(orjson.dumps(versions[-1]["status"])), "rebooted": name in side.rebooted}
     for event in [*side.events[name].values()]:
         container = event["involvedObject"].get("fieldPath", "").partition("{")[2].rstrip("}")
         state[f"event {event['type']} {event['reason']} {container}".strip()] = True
