@@ -24,7 +24,7 @@ from pybernetes.tasks import TaskGroup, until_tick_s
 
 from ..boundaries import contained, raising
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
-from ..core.pods.conditions import had_sandbox
+from ..core.pods.conditions import was_true
 from ..core.pods.decide import decide
 from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
@@ -393,7 +393,7 @@ class PodWorker:
             case RemoveSandbox():
                 await self._actions.remove(self._pod)
             case CreateSandbox():
-                if observed.runs or had_sandbox(self._pod):
+                if observed.runs or was_true(self._pod, "PodReadyToStartContainers"):
                     text = "Pod sandbox changed, it will be killed and re-created."
                     self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
                 try:

@@ -66,10 +66,9 @@ def is_initialised(pod: Pod, status: ContainerStatus) -> bool:
     return bool(status.started) if is_sidecar(container) else status.ready
 
 
-def had_sandbox(pod: Pod) -> bool:
-    """Return whether the pod's status shows a sandbox."""
-    true = (each.type for each in pod.status.conditions if each.status == "True")
-    return "PodReadyToStartContainers" in true
+def was_true(pod: Pod, condition: str) -> bool:
+    """Return whether a condition is true in the pod's last status."""
+    return any((each.type, each.status) == (condition, "True") for each in pod.status.conditions)
 
 
 def has_started(mains: Sequence[ContainerStatus]) -> bool:

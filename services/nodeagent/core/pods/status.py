@@ -26,7 +26,7 @@ from pybernetes.rules.pod_resources import CPU, is_sidecar, requested
 
 from ..volumes.ephemeral import ephemeral
 from .admission import is_terminal
-from .conditions import conditions, has_started, is_owned
+from .conditions import conditions, has_started, is_owned, was_true
 from .container_status import Report, container_status
 from .observed import UNKNOWN, UNKNOWN_CODE
 from .plan import Inputs
@@ -57,7 +57,7 @@ def status(report: Report) -> PodStatus:
     )
     phase = pod.status.phase if is_terminal(pod) else plan.terminal or _phase(inputs, inits, mains)
     if phase in ("Succeeded", "Failed"):
-        inits, mains = _aborted(inits, mains)
+        inits, mains = _aborted(pod, inits, mains)
     ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
     is_resizing = report.resize.pending or report.resize.changes or report.resize.error
     cause = plan.ending or (pod.status if phase == pod.status.phase else PodStatus())
@@ -145,7 +145,7 @@ def _still_terminated(pod: Pod, inits: Statuses) -> Statuses:
     return tuple(map(shown, spec.init_containers, inits))
 
 
-def _aborted(inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:
+def _aborted(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:
     """Show the containers that a finished pod was waiting for as terminated.
 
     Source: kubelet, pkg/kubelet/status/status_manager.go (TerminatePod).
@@ -155,8 +155,7 @@ def _aborted(inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:
         return tuple(replace(x, state=NEVER_RAN) if x.state.waiting else x for x in statuses)
 
     reached = max((at + 1 for at, each in enumerate(inits) if each.container_id), default=1)
-    last = inits[-1].state.terminated if inits else None
-    is_due = not inits or has_started(mains) or (last is not None and last.exit_code == 0)
+    is_due = not inits or has_started(mains) or was_true(pod, "Initialized")
     return (*ended(inits[:reached]), *inits[reached:]), ended(mains) if is_due else mains
 
 
