@@ -101,8 +101,8 @@ def test_dns_policy_and_dns_config_set_resolv_conf(cluster: LocalCluster) -> Non
     show = "print(open('/etc/resolv.conf').read())"
     custom = run_in_pod(cluster, "own-resolver", show, dnsPolicy="None", dnsConfig=settings)
     assert custom.split("\n")[:3] == [
-        "nameserver 192.0.2.1",
         "search lab.example",
+        "nameserver 192.0.2.1",
         "options ndots:2 edns0",
     ]
     merged = run_in_pod(cluster, "merged-resolver", show, dnsConfig=settings)
