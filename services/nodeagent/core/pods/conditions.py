@@ -14,6 +14,7 @@ from pybernetes.rules.pod_resources import is_sidecar
 from . import resize as resizing
 from .admission import is_terminal
 from .container_status import Report
+from .plan import Inputs
 from .restarts import RESTART_ALL, reset_of
 
 BY_KUBELET = "TerminationByKubelet"
@@ -43,7 +44,7 @@ def conditions(
     unready = _unready(pod, "Pending" if is_aborted else phase, inits, mains)
     computed = [
         ("PodReadyToStartContainers", has_network, "", ""),
-        _initialised(pod, phase, inits, mains),
+        _initialised(report.inputs, phase, inits, mains),
         ("Ready", *(unready or _gates(pod) or (True, "", ""))),
         ("ContainersReady", *(unready or (True, "", ""))),
         ("PodScheduled", True, "", ""),
@@ -106,10 +107,14 @@ def _gates(pod: Pod) -> tuple[bool, str, str] | None:
 
 
 def _initialised(
-    pod: Pod, phase: str, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]
+    inputs: Inputs, phase: str, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]
 ) -> tuple[str, bool, str, str]:
     if phase == "Succeeded":
         return "Initialized", True, "PodCompleted", ""
+    pod = inputs.pod
+    is_stopping = phase != "Failed" and (pod.metadata.deletion_timestamp or inputs.ending)
+    if is_stopping and was_true(pod, "Initialized"):  # a kubelet is silent while sidecars stop
+        return "Initialized", True, "", ""
     missing = " ".join(each.name for each in inits if not is_initialised(pod, each))
     if has_started(mains) or not missing:
         return "Initialized", True, "", ""

@@ -171,3 +171,16 @@ async def test_the_reason_and_message_of_one_phase_do_not_pass_to_the_next() -> 
         api.store.patch(ref, status_patch(pod, interim_status(pod, *runs)), "strategic", "status")
         after = api.get(Pod, "web", "default").status
         assert (after.reason, after.message) == expected
+
+
+@pytest.mark.parametrize("has_started", [True, False])
+def test_a_deleted_pod_ends_its_waiting_container_if_its_sidecar_had_started(has_started) -> None:
+    before = status_of(run("side"), health={"side": Health(has_started, has_started)})
+    tree = pod_tree(uid="u", initContainers=[SIDECAR])
+    tree["metadata"]["deletionTimestamp"] = NOW.isoformat()
+    pod, stopped = msgspec.convert(tree, Pod), run("side", code=0)
+    interim = interim_status(msgspec.structs.replace(pod, status=before), stopped)
+    pod = msgspec.structs.replace(pod, status=interim)
+    inputs = Inputs(pod, Observed(None, {"side": (stopped,)}), {}, {}, NOW)
+    state = status(Report(inputs, decide(inputs), "10.0.0.1")).container_statuses[0].state
+    assert (state.terminated and state.terminated.exit_code) == (137 if has_started else None)
