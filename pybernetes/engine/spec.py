@@ -7,6 +7,10 @@ from collections.abc import Mapping, Sequence
 from os.path import normpath
 from typing import Any, NamedTuple, Self
 
+STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+USERS = 1 << 16
+"""The UIDs of a user namespace, as in the kubelet."""
+
 
 class Mode(NamedTuple):
     """How a container is isolated; see the package's table. Code asks for a trait, not a name."""

@@ -10,8 +10,6 @@ from typing import Any
 from pybernetes.formats.go_json import fields
 from pybernetes.primitives.dataclass import dataclass
 
-STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Configuration:

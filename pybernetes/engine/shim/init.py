@@ -9,14 +9,13 @@ from typing import NoReturn
 
 from pybernetes.linux import namespaces, prctl
 
-from ..spec import Spec, StartError, describe
+from ..spec import STANDARD_PATH, Spec, StartError, describe
 from . import confine, host, identity
 from .descriptors import Streams
 from .root import make_root
 from .terminal import make_terminal, set_controlling_terminal
 
 FILE_MODE_MASK = 0o022
-STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 TERMINAL = b"\0"
 """The byte that is sent to the shim along with the PTY master."""
 

@@ -8,11 +8,8 @@ from contextlib import suppress
 from pybernetes.linux import capabilities, namespaces, prctl, users
 from pybernetes.linux.mounting import MS, change, mount, pivoted
 
-from ..spec import StartError
+from ..spec import USERS, StartError
 from .host import NOBODY
-
-USERS = 1 << 16
-"""The UIDs of a user namespace, as in the kubelet."""
 
 
 def create_users(directory: str, first: int, client: socket.socket) -> int:

@@ -13,12 +13,12 @@ from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
-from pybernetes.engine.core.configuration import STANDARD_PATH, anonymous_volumes, arguments
+from pybernetes.engine.core.configuration import anonymous_volumes, arguments
 from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import Reference
 from pybernetes.engine.images.store import DamagedImage, Store, StoredImage
-from pybernetes.engine.spec import Spec
+from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass

@@ -10,6 +10,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
+from pybernetes.engine.spec import USERS
 from pybernetes.linux import mounting, namespaces
 from pybernetes.machinery.host_restrictions import format_needs_root
 
@@ -18,8 +19,8 @@ from ..protocol import SandboxConfig
 from .files import PodFiles
 from .network import in_namespaces, unshare_to
 
-USERS, PODS_MAX = 1 << 16, (1 << 16) - 2
-"""UIDs per pod, and the maximum number of pods with a user namespace."""
+PODS_MAX = (1 << 16) - 2
+"""The maximum number of pods with a user namespace."""
 SHM_OPTIONS = "mode=1777,size=64m"
 """The mount options of /dev/shm, as in containerd and Docker."""
 

@@ -3,9 +3,8 @@
 import os
 from typing import Any, Final
 
-from pybernetes.engine.core.configuration import STANDARD_PATH
 from pybernetes.engine.host import user_namespace
-from pybernetes.engine.spec import Mode, Mount, Spec
+from pybernetes.engine.spec import STANDARD_PATH, Mode, Mount, Spec
 from pybernetes.engine.stopping import number_of
 from pybernetes.machinery.host_restrictions import USE_FULL, format_needs_root
 

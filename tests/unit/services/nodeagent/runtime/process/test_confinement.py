@@ -11,6 +11,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.engine.seccomp import compiled, runtime_default
+from pybernetes.engine.spec import USERS
 from pybernetes.engine.stopping import number_of
 from pybernetes.services.nodeagent.core.pods.capabilities import (
     DEFAULT,
@@ -19,7 +20,7 @@ from pybernetes.services.nodeagent.core.pods.capabilities import (
     numbers,
 )
 from pybernetes.services.nodeagent.core.pods.security import Security, security_of
-from pybernetes.services.nodeagent.runtime.process.sandbox import USERS, first_user
+from pybernetes.services.nodeagent.runtime.process.sandbox import first_user
 from tests.support.builders import pod_tree
 
 
