@@ -114,6 +114,7 @@ class KubernetesMachine(Machine):
         self.start(
             *(bin / "kubelet", config, f"--hostname-override={NODE}", "--config=kubelet.json"),
             f"--root-dir={self.directory}/kubelet",
+            f"--node-ip={self.address}",  # or each node status would wait for a DNS lookup
         )
         self.start(
             *(bin / "kube-proxy", config, f"--hostname-override={NODE}", "--oom-score-adj=0"),
