@@ -124,7 +124,8 @@ class Comparison:
             self._power.reboot()
         new = {} if step.verb == "reboot" else perform(step.verb, *step.arguments)
         if step.verb == "create" or self._both[1].versions[name]:
-            is_slow = step.verb in ("update", "patch", "reboot")
+            # "Retries": the next step must not interrupt a restart
+            is_slow = step.verb in ("update", "patch", "reboot") or "liveness" in step.arguments
             new |= self._settle(name, 2 * SYNC_S if is_slow else QUIET_S, found)
         return new | (perform("look") if step.verb == "update" else {})
 

@@ -81,6 +81,8 @@ def _last_state(ours: State, reference: State) -> list[str]:
             prefixes += [f"{container}.lastState"]
         elif key not in reference and f"{container}.state.terminated.reason" in reference:
             prefixes += [f"{container}.lastState", f"{container}.state."]
+            if container.startswith("containerStatuses"):  # its back-off counted as not started
+                prefixes += ["conditions[Initialized]"]
     return prefixes
 
 

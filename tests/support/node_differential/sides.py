@@ -105,7 +105,8 @@ def both(directory: Path, bin: Path | None = None) -> Iterator[tuple[Side, Side]
     with Lab(directory) as lab, ThreadPoolExecutor() as pool:
         lab.bin = bin or lab.bin
         own, real = lab.add("ours"), lab.add_with_kubernetes("reference")
-        real.install(syncFrequency=f"{SYNC_S}s", maxPods=250)
+        gates = {"ContainerRestartRules": True}  # as from 1.35 on; our node follows the newest
+        real.install(syncFrequency=f"{SYNC_S}s", maxPods=250, featureGates=gates)
         release = f"1.{releases.minor_of(real.run(programs() / 'kubelet', '--version').split()[1])}"
         sides = Side(own, release), Side(real)
         [*pool.map(Side.prepare, sides)]

@@ -72,11 +72,6 @@ def was_true(pod: Pod, condition: str) -> bool:
     return any((each.type, each.status) == (condition, "True") for each in pod.status.conditions)
 
 
-def has_started(mains: Sequence[ContainerStatus]) -> bool:
-    """Return whether any regular container has ever run."""
-    return any(each.container_id for each in mains)
-
-
 def _unready(
     pod: Pod, phase: str, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]
 ) -> tuple[bool, str, str] | None:
@@ -116,7 +111,7 @@ def _initialised(
     if is_stopping and was_true(pod, "Initialized"):  # a kubelet is silent while sidecars stop
         return "Initialized", True, "", ""
     missing = " ".join(each.name for each in inits if not is_initialised(pod, each))
-    if has_started(mains) or not missing:
+    if not missing or any(each.container_id and not each.state.waiting for each in mains):
         return "Initialized", True, "", ""
     message = f"containers with incomplete status: [{missing}]"
     return "Initialized", False, "ContainersNotInitialized", message

@@ -106,9 +106,8 @@ def _final_status(report: Report, name: str) -> ContainerStatus | None:
         *status.ephemeral_container_statuses,
     )
     last = (each for each in reported if each.name == name and not each.state.running)
-    return (
-        next(last, None) if is_terminal(pod) or (report.plan.terminal and not is_deleted) else None
-    )
+    is_ending = (report.plan.terminal or report.inputs.ending) and not is_deleted
+    return next(last, None) if is_terminal(pod) or is_ending else None
 
 
 def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:

@@ -26,7 +26,7 @@ from pybernetes.rules.pod_resources import CPU, is_sidecar, requested
 
 from ..volumes.ephemeral import ephemeral
 from .admission import is_terminal
-from .conditions import conditions, has_started, is_owned, was_true
+from .conditions import conditions, is_owned, was_true
 from .container_status import Report, container_status
 from .observed import UNKNOWN, UNKNOWN_CODE
 from .plan import Inputs
@@ -155,7 +155,7 @@ def _aborted(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Statuses, Stat
         return tuple(replace(x, state=NEVER_RAN) if x.state.waiting else x for x in statuses)
 
     reached = max((at + 1 for at, each in enumerate(inits) if each.container_id), default=1)
-    is_due = not inits or has_started(mains) or was_true(pod, "Initialized")
+    is_due = not inits or any(x.container_id for x in mains) or was_true(pod, "Initialized")
     return (*ended(inits[:reached]), *inits[reached:]), ended(mains) if is_due else mains
 
 

@@ -17,6 +17,7 @@ from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Obser
 from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan, StartContainer, StopContainer
 from pybernetes.services.nodeagent.core.pods.probes import Health
 from pybernetes.services.nodeagent.core.pods.status import guard_phase, status, status_patch
+from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
 from tests.support.builders import pod_tree
 from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
@@ -184,3 +185,22 @@ def test_a_deleted_pod_ends_its_waiting_container_if_its_sidecar_had_started(has
     inputs = Inputs(pod, Observed(None, {"side": (stopped,)}), {}, {}, NOW)
     state = status(Report(inputs, decide(inputs), "10.0.0.1")).container_statuses[0].state
     assert (state.terminated and state.terminated.exit_code) == (137 if has_started else None)
+
+
+def test_a_container_keeps_its_waiting_reason_while_its_failed_pod_is_stopped() -> None:
+    waiting = {"waiting": {"reason": "CreateContainerConfigError"}}
+    tree = pod_tree(uid="u", initContainers=[SIDECAR])
+    tree["status"]["containerStatuses"] = [{"name": "main", "state": waiting}]
+    pod, observed = msgspec.convert(tree, Pod), Observed(None, {"side": (run("side"),)})
+    inputs = Inputs(pod, observed, {}, {}, NOW, ending=DEADLINE_EXCEEDED)
+    plan = decide(inputs)
+    interim = status(Report(inputs, plan.during(plan), "10.0.0.1"))
+    assert interim.container_statuses == pod.status.container_statuses
+
+
+@pytest.mark.parametrize(("waiting", "expected"), [({}, "True"), ({"main": ("Back", "")}, "False")])
+def test_a_restarting_sidecar_uninitializes_a_pod_whose_containers_all_wait(waiting, expected):
+    observed = Observed(None, {name: (run(name, code=1),) for name in ("side", "main")})
+    pod = msgspec.convert(pod_tree(uid="u", initContainers=[SIDECAR]), Pod)
+    shown = status(Report(Inputs(pod, observed, {}, {}, NOW), Plan(waiting=waiting), "10.0.0.1"))
+    assert next(x.status for x in shown.conditions if x.type == "Initialized") == expected
