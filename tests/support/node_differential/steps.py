@@ -67,9 +67,13 @@ class Player:
         return self._kubectl(*words, stdin=stdin)
 
     def create_references(self) -> list[str]:
+        """A waiting pod gets its volume last, or a quick node would miss the other object."""
         encoded = {key: b64encode(value.encode()).decode() for key, value in DATA.items()}
-        self._send("POST", "secrets", {"metadata": {"name": NAME}, "data": encoded})
-        return self._send("POST", "configmaps", {"metadata": {"name": NAME}, "data": DATA})
+        objects = [("secrets", encoded), ("configmaps", DATA)]
+        volumes = [pod["spec"].get("volumes") for pod in self.side.versions[self.name][:1]]
+        for path, data in reversed(objects) if b'"secret"' in orjson.dumps(volumes) else objects:
+            self._send("POST", path, {"metadata": {"name": NAME}, "data": data})
+        return []
 
     def create(self, spec: Json) -> list[str]:
         meta = {"name": NAME, "labels": {"app": "a"}, "finalizers": [FINALIZER]}
