@@ -10,7 +10,7 @@ NO_LOG = "unable to retrieve container logs for ID"
 
 def is_comparable(verb: str, pod: Json, reference: State) -> bool:
     """Return whether a kubelet would still report on its pod after a step."""
-    if verb == "patch":  # "Mount errors"
+    if verb in ("patch", "debug"):  # "Mount errors"
         return "event Warning FailedMount" not in reference or "podIP" in reference
     policy = pod["spec"]["restartPolicy"]
     if verb == "reboot" and policy != "Always" and reference["phase"] in ("Pending", "Running"):
