@@ -30,7 +30,7 @@ from pybernetes.linux.machine import boot_id
 from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
-from ..host import folders, privileges, usage
+from ..host import folders, privileges, recording, usage
 from . import seals
 from .seals import Seal
 
@@ -39,7 +39,7 @@ REMOVED = "removed-"
 COPY = re.compile(r".+-\d+-\d+")
 CACHE_BYTES_MAX = 10 * 10**9
 """How much is kept of the layers that no cluster refers to."""
-ROOT_KIND, USER_KIND = KINDS = ("r", "u")
+ROOT_KIND, USER_KIND, TRACED_KIND = KINDS = ("r", "u", "t")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +61,11 @@ def surplus_layers(layers: Iterable[CachedLayer], bytes_max: int) -> set[str]:
 def kind() -> str:
     """Return the first letter of the layers that this process unpacks.
 
-    Only the machine's root can give them their owners, devices and `trusted` xattrs.
+    Only the machine's root can give them their owners, devices and `trusted` xattrs. For the
+    tracer, owners are recorded.
     """
     if not privileges.is_host_root():
-        return USER_KIND
+        return TRACED_KIND if recording.is_on() else USER_KIND
     is_real = users.last_ids().uid == users.ID_MAX
     return ROOT_KIND if is_real else USER_KIND
 

@@ -14,17 +14,19 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux import ownership_records
 from pybernetes.linux.users import Ids
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, ImageError, layer_names
+from ..host import recording
 from ..host.folders import DIRECTORY_FLAGS, run_as_root
 from .store import EMPTY_LAYER, Store, layer_name
 
-UNPACK = f"""import sys; sys.path += sys.argv[3:]
-from {__package__}.unpack import main; sys.exit(main(*sys.argv[1:3]))"""
+UNPACK = f"""import sys; sys.path += sys.argv[4:]
+from {__package__}.unpack import main; sys.exit(main(*sys.argv[1:4]))"""
 PACKAGES = ("pybernetes", "isal", "backports.zstd")
 """The packages that the unpacker imports; Python 3.14 has zstd in its standard library."""
 DOWNLOADS = 3
@@ -148,6 +150,7 @@ async def _unpack(
         with child_socket:
             child = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-I", "-S", "-c", UNPACK, str(directory), str(bytes_max)),
+                "records" if recording.is_on() else "",
                 *_packages(),
                 stdin=child_socket.fileno(),
                 stdout=asyncio.subprocess.PIPE,
@@ -214,6 +217,10 @@ def _inherit(top: Path, lower: Path, parts: Sequence[str]) -> bool:
         with suppress(PermissionError):  # rootless, all files may have the same owner
             os.fchown(opened[-1], parent_stat.st_uid, parent_stat.st_gid)
         os.fchmod(opened[-1], stat.S_IMODE(parent_stat.st_mode))
+        if recording.is_on() and (
+            record := ownership_records.read(opened[-2], parent_stat.st_mode)
+        ):
+            ownership_records.write(opened[-1], record)
     except OSError:
         return False
     finally:

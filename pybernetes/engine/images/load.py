@@ -13,7 +13,7 @@ from typing import Final
 from pybernetes.linux import users
 
 from ..core.manifests import ImageError
-from ..host import user_namespace
+from ..host import recording, user_namespace
 from ..host.restrictions import restriction
 from . import archives
 from .store import Store
@@ -23,6 +23,7 @@ PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
 
 def load(directory: Path, archive: Path, name: str) -> list[str]:
     """Return the names of the loaded images. Raises ImageError."""
+    recording.detect()
     store = Store(directory)
     store.open()
     try:

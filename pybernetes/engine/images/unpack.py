@@ -1,9 +1,9 @@
 """Unpacks one image layer in a separate process that can see only that layer.
 
-Started with a bare interpreter, and given a directory and its size limit. Reads a tar
-archive, possibly compressed, from standard input. On success, prints JSON with the compressed and
-uncompressed digests, and the implicit parent directories. Otherwise prints the error and
-exits with 1.
+Started with a bare interpreter, and given a directory, its size limit, and whether to record
+owners for the tracer. Reads a tar archive, possibly compressed, from standard input. On success,
+prints JSON with the compressed and uncompressed digests, and the implicit parent directories.
+Otherwise prints the error and exits with 1.
 
 Paths in a layer may escape through `..` and symlinks, so it resolves them inside the directory, and
 also chroots there if the host allows that. OCI whiteouts are converted to overlayfs whiteouts, or
@@ -26,9 +26,10 @@ from shutil import rmtree
 from tarfile import TarInfo
 from typing import IO, Any, cast
 
-from pybernetes.linux import capabilities, namespaces, users
+from pybernetes.linux import capabilities, namespaces, ownership_records, users
 from pybernetes.linux.capabilities import DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP, SYS_ADMIN
 from pybernetes.linux.machine import is_gvisor
+from pybernetes.linux.ownership_records import PREFIX, Record
 
 CHUNK = 1 << 20
 WHITEOUT, OPAQUE, RESERVED = ".wh.", ".wh..wh..opq", ".wh..wh."
@@ -41,6 +42,7 @@ MEMORY_BYTES_MAX = 1 << 30
 """A memory limit, because tar headers may declare any size."""
 KEPT_CAPABILITIES = (DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP)
 LINKS_MAX = 40
+IMPLIED = Record(0, 0, stat.S_IFDIR | 0o755)
 DEVICES = {tarfile.CHRTYPE: stat.S_IFCHR, tarfile.BLKTYPE: stat.S_IFBLK}
 
 
@@ -117,12 +119,14 @@ class Layer:
         self._is_root = self._has_overlay and last_ids.uid == users.ID_MAX
         """Whether this is the machine's root, not that of a user namespace or a container."""
         self._last_ids = last_ids
+        self._records = False
         self._xattr = f"{'trusted' if self._is_root else 'user'}.overlay"
         self._opaque: set[str] = set()
         self._whiteouts: set[str] = set()
 
-    def unpack(self) -> None:
-        """Extract all entries."""
+    def unpack(self, *, records: bool) -> None:
+        """Extract all entries; with `records`, record their owners if the file system can."""
+        self._records = records and ownership_records.write(self._top or "/", IMPLIED)
         for member in self._members():
             try:
                 self._add(member)
@@ -176,6 +180,8 @@ class Layer:
             elif not os.path.lexists(path := child):
                 os.mkdir(path, 0o755)  # a later entry or a lower layer may define it
                 self.implied.add(path)
+                if self._records:
+                    ownership_records.write(path, IMPLIED)
         self._parents[name] = path
         return path
 
@@ -284,19 +290,16 @@ class Layer:
 
     def _set_metadata(self, member: TarInfo, path: str) -> None:
         """Set owner, mode, xattrs and mtime, in that order: each step may reset the later ones."""
-        is_link = member.issym()
-        uid, gid = map(min, (member.uid, member.gid), self._last_ids)
-        try:
-            os.chown(path, uid, gid, follow_symlinks=False)
-        except OSError:
-            if self._is_root:
-                raise  # in an unprivileged container, every file keeps the current owner
-        if not is_link:
-            is_own = member.isdir() and not self._has_overlay  # no capability overrides its mode
-            os.chmod(path, member.mode & 0o7777 | (stat.S_IRWXU if is_own else 0))
+        if self._records:
+            mode = stat.S_IFMT(os.lstat(path).st_mode) | member.mode & 0o7777
+            ownership_records.write(path, Record(member.uid, member.gid, mode))
+        else:
+            self._set_owner_and_mode(member, path)
+        reserved = (*OVERLAY_XATTRS, PREFIX) if self._records else OVERLAY_XATTRS
         for key, value in member.pax_headers.items():
             name = key.removeprefix(XATTR)
-            if name != key and not name.startswith(OVERLAY_XATTRS):
+            if name != key and not name.startswith(reserved):
+                name = PREFIX + name if self._records and name.startswith("security.") else name
                 try:
                     data = value.encode("utf-8", "surrogateescape")
                     os.setxattr(path, name, data, follow_symlinks=False)
@@ -307,6 +310,17 @@ class Layer:
             self._times[path] = member.mtime
         else:
             os.utime(path, (member.mtime, member.mtime), follow_symlinks=False)
+
+    def _set_owner_and_mode(self, member: TarInfo, path: str) -> None:
+        uid, gid = map(min, (member.uid, member.gid), self._last_ids)
+        try:
+            os.chown(path, uid, gid, follow_symlinks=False)
+        except OSError:
+            if self._is_root:
+                raise  # in an unprivileged container, every file keeps the current owner
+        if not member.issym():
+            is_own = member.isdir() and not self._has_overlay  # no capability overrides its mode
+            os.chmod(path, member.mode & 0o7777 | (stat.S_IRWXU if is_own else 0))
 
 
 def mark(path: str) -> None:
@@ -344,7 +358,7 @@ def confine(directory: str) -> tuple[users.Ids, str]:
     return last_ids, top
 
 
-def unpack(directory: str, bytes_max: int) -> dict[str, Any]:
+def unpack(directory: str, bytes_max: int, *, records: bool) -> dict[str, Any]:
     """Unpack standard input."""
     source = open(0, "rb")  # noqa: SIM115 - until the process exits
     compressed = Stream(source)
@@ -360,17 +374,17 @@ def unpack(directory: str, bytes_max: int) -> dict[str, Any]:
             raise
     else:
         layer = Layer(tar, stream, bytes_max, last_ids, top)
-        layer.unpack()
+        layer.unpack(records=records)
         implied = {each.removeprefix(top) for each in layer.implied}
     while stream.read() or compressed.read():  # trailing data is part of the digest
         pass
     return {"digest": compressed.digest(), "diff_id": stream.digest(), "implied": sorted(implied)}
 
 
-def main(directory: str, bytes_max: str) -> int:
+def main(directory: str, bytes_max: str, records: str) -> int:
     """Print the result or the error, and return the exit code."""
     try:
-        output, code = json.dumps(unpack(directory, int(bytes_max))), 0
+        output, code = json.dumps(unpack(directory, int(bytes_max), records=bool(records))), 0
     except LayerError as error:
         output, code = str(error), 1
     except Exception as error:

@@ -17,6 +17,7 @@ from pybernetes.engine.core.configuration import anonymous_volumes, arguments
 from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import Reference
+from pybernetes.engine.host import recording
 from pybernetes.engine.images.store import DamagedImage, Store, StoredImage
 from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
@@ -88,7 +89,8 @@ class LocalImages:
         """When the recent checks of large images were requested, by image ID."""
 
     async def start(self) -> None:
-        """Open the store."""
+        """Open the store, after finding out how it keeps owners."""
+        recording.detect()
         if self._mode != NEVER:
             await in_thread(self.store.open)
             if self.store.layers.is_shared:  # it holds private images

@@ -134,7 +134,7 @@ def test_layers_survive(tmp_path: Path, seed: int) -> None:
         (tmp_path / name).mkdir()
     fill(bytes(tmp_path / "a"), random.Random(seed), [])
     tar = b"".join(images.as_tar(trees.read(tmp_path / "a", os.listdir(tmp_path / "a"))))
-    command = (sys.executable, "-c", UNPACK, tmp_path / "b", str(1 << 40))
+    command = (sys.executable, "-c", UNPACK, tmp_path / "b", str(1 << 40), "")
     subprocess.run(command, input=tar, check=True, capture_output=True)
     assert described(tmp_path / "b", holes=False) == described(tmp_path / "a", holes=False)
 
