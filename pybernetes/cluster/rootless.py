@@ -6,6 +6,7 @@ Like a pod, and unlike a service, it keeps running when the supervisor is replac
 import gc
 import json
 import os
+import shutil
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Interface
@@ -71,14 +72,14 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
             os.close(write_end)
         response = pipe.read()
     if response == READY:
-        for name in (FAILURE, high_ports.MARKER):
-            run_dir.remove_marker(spec.run / name)
+        _forget_failure(spec)
         return pid
     code = forks.wait(pid)
     if not response:  # it crashed or was killed, which is no reason to fall back
         raise ChildProcessError(0, programs.exit_reason(spec.logs / f"{NETWORK}.log", code))
     run_dir.forget(spec.run, NETWORK)
     replace_file(spec.run / FAILURE, response)
+    (spec.run / high_ports.DIVERTED).mkdir(exist_ok=True)
     if high_ports.is_needed():
         replace_file(spec.run / high_ports.MARKER, b"", fsync=False)
     return None
@@ -137,6 +138,14 @@ def stop(spec: ClusterSpec) -> None:
     if pid := run_dir.pid_of(spec.run, NETWORK):
         run_dir.end([pid], 0)
         reap(pid)
-    for name in (SOCKET, FAILURE, SETTINGS, high_ports.MARKER):
+    for name in (SOCKET, SETTINGS):
         run_dir.remove_marker(spec.run / name)
+    _forget_failure(spec)
     run_dir.forget(spec.run, NETWORK)
+
+
+def _forget_failure(spec: ClusterSpec) -> None:
+    for name in (FAILURE, high_ports.MARKER):
+        run_dir.remove_marker(spec.run / name)
+    with suppress(FileNotFoundError):
+        shutil.rmtree(spec.run / high_ports.DIVERTED)

@@ -136,6 +136,8 @@ class Spec(NamedTuple):
     """The directory in which the containers with that address record their ports."""
     high_ports: bool = False
     """The ports below 1024 are really higher; see `pybernetes.linux.high_ports`."""
+    diverted_ports: str = ""
+    """The directory with the ports that the host has taken; by default, one in `ports`."""
 
     # --- its restrictions ---
     privileged: bool = False

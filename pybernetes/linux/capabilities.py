@@ -8,8 +8,9 @@ from . import IS_LINUX
 from .libc import call
 from .prctl import CAPBSET_DROP, CAPBSET_READ, prctl
 
-CHOWN, DAC_OVERRIDE, FOWNER, FSETID, KILL, SETGID, SETUID, SETPCAP = 0, 1, 3, 4, 5, 6, 7, 8
-NET_ADMIN, SYS_PTRACE, SYS_ADMIN, SYS_RESOURCE, MKNOD, SETFCAP = 12, 19, 21, 24, 27, 31
+CHOWN, DAC_OVERRIDE, DAC_READ_SEARCH, FOWNER, FSETID, KILL, SETGID, SETUID, SETPCAP = range(9)
+NET_ADMIN, SYS_CHROOT, SYS_PTRACE, SYS_ADMIN, SYS_RESOURCE = 12, 18, 19, 21, 24
+MKNOD, SETFCAP = 27, 31
 _VERSION, _WORD_BITS = 0x20080522, 32
 _Words = ctypes.c_uint32 * 6
 """The low words of the effective, permitted and inheritable sets, and then their high words."""

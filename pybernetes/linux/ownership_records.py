@@ -29,6 +29,11 @@ class Record(NamedTuple):
         return b"%d:%d:%04o" % (self.uid, self.gid, stat.S_IMODE(self.mode))
 
 
+def can_have_record(mode: int) -> bool:
+    """Return whether a file of this type can have one."""
+    return stat.S_ISREG(mode) or stat.S_ISDIR(mode)
+
+
 def real_mode(mode: int) -> int:
     """Return the st_mode of a file with this recorded one.
 
@@ -57,7 +62,7 @@ def parse(value: bytes, mode: int) -> Record | None:
 
 def read(file: File, mode: int) -> Record | None:
     """Return the record of a file with this real st_mode, if it has one. Raises OSError."""
-    if stat.S_ISREG(mode) or stat.S_ISDIR(mode):
+    if can_have_record(mode):
         try:
             return parse(os.getxattr(file, STAT), mode)
         except OSError as error:
@@ -66,13 +71,14 @@ def read(file: File, mode: int) -> Record | None:
     return None
 
 
-def write(file: File, record: Record) -> bool:
-    """Record an owner and a mode. Raises OSError.
+def write(file: File, record: Record, mode: int = 0) -> bool:
+    """Record an owner and a mode; `mode` is the real st_mode, if it is known. Raises OSError.
 
     Return False if the file or its file system cannot have a record. It then only gets the mode.
     """
-    if stat.S_ISREG(record.mode) or stat.S_ISDIR(record.mode):
-        os.chmod(file, real_mode(record.mode))
+    if can_have_record(record.mode):
+        if mode != real_mode(record.mode):
+            os.chmod(file, real_mode(record.mode))
         try:
             os.setxattr(file, STAT, record.format())
         except OSError as error:

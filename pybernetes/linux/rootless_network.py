@@ -23,6 +23,7 @@ import orjson
 from pybernetes.primitives.dataclass import dataclass
 
 from .files import socket_address
+from .high_ports import OFFSET, UNPRIVILEGED_PORT_START
 
 SOCKET: Final = "network.sock"
 FAILURE: Final = "network.failure"
@@ -36,16 +37,13 @@ SOCKETS_MAX: Final = 32
 """The maximum number of sockets per response."""
 TIMEOUT_S: Final = 30.0
 
-UNPRIVILEGED_PORT_START: Final = 1024
-HOST_PORT_OFFSET: Final = 64_000
-"""The offset added to privileged Service ports on the host: 80 becomes 64080."""
 NODE_HOST_NUMBER: Final = 1
 """The last byte of every node IP; no pod IP uses it."""
 
 
 def port_on_host(port: int) -> int:
     """Return the port at which the host reaches a port of a cluster IP."""
-    return port if port >= UNPRIVILEGED_PORT_START else port + HOST_PORT_OFFSET
+    return port if port >= UNPRIVILEGED_PORT_START else port + OFFSET
 
 
 def socket_path(directory: Path) -> AbstractContextManager[str]:

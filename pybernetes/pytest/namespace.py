@@ -369,7 +369,9 @@ class Namespace(Generic[C]):
             return self._listeners.enter_context(in_docker.forwarding(container, host, number))
         cluster_spec = self.cluster.spec
         run = cluster_spec.run if cluster_spec and cluster_spec.has_rootless_network else None
-        if run and (high_ports.is_used(run) or not rootless_network.failure(run)):
+        if (moved := high_ports.of(run)) and (real := moved.real(host, number)) != number:
+            return f"{host}:{real}"
+        if run and not rootless_network.failure(run):
             return f"{host}:{rootless_network.port_on_host(number)}"
         if number < FIRST_UNPRIVILEGED_PORT and not await is_listening(host, number):
             subset = next(each for each in endpoints["subsets"] if each.get("addresses"))

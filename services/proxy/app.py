@@ -143,8 +143,9 @@ def _engine(
             return IPv4Address(address) not in pods and is_local_address(address)
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
-        kind = HighPorts if high_ports.is_used(config.rootless_network) else Network
-        host = kind(clients, bound)
+        host = Network(clients, bound)
+        if ports := high_ports.of(config.rootless_network):
+            host = HighPorts(ports, IPv4Network(config.service_cidr), bound)
         if anyip.is_needed(config.service_cidr):
             from .relay.steering import attached  # only as root
 

@@ -38,8 +38,8 @@ def finish(spec: Spec, *, has_own_ids: bool) -> None:
     """Apply the restrictions that must follow the switch to the container's user."""
     if spec.capabilities is not None and not has_own_ids:
         capabilities.keep_after_exec(spec.capabilities)  # entering a user namespace grants all
-    # Without a user namespace, loading a seccomp filter requires no_new_privs.
-    if spec.no_new_privileges or (spec.seccomp and not spec.mode.has_namespaces):
+    # Without a user namespace, loading a seccomp filter requires no_new_privs. A tracer has set it.
+    if spec.no_new_privileges or (spec.seccomp and not spec.mode.has_mounts):
         prctl.prctl(prctl.SET_NO_NEW_PRIVS)
     if spec.seccomp and _loads_seccomp_late(spec, has_own_ids):
         prctl.load_seccomp(base64.b64decode(spec.seccomp))

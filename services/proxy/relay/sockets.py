@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Callable, Collection
+from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple, Protocol, cast
 
 from pybernetes.linux import high_ports
@@ -139,13 +140,20 @@ class Network:
 
 
 class HighPorts(Network):
-    """The host's network, for a cluster that moves its privileged ports."""
+    """The host's network, for a cluster that has to move some of its ports."""
+
+    def __init__(self, ports: high_ports.Ports, services: IPv4Network, bound: Bound) -> None:
+        super().__init__(None, bound)
+        self._ports, self._services = ports, services
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
-        return high_ports.Socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+        return high_ports.Socket(self._ports, kind | socket.SOCK_NONBLOCK)
 
     def places(self, front: Front) -> list[Place]:
-        return [Place(*high_ports.moved(front.address, front.port))]
+        address, port, protocol = front
+        if protocol == TCP and IPv4Address(address) in self._services:  # a NodePort must not move
+            return [Place(address, self._ports.for_listener(address, port))]
+        return [Place(address, self._ports.real(address, port, is_tcp=protocol == TCP))]
 
 
 HOST = Network()

@@ -82,9 +82,9 @@ def test_a_sub_path_outlasts_its_config_maps_update(container: Container, tmp_pa
 
 PROGRAMS = {
     "setpriv": (
-        "ctypes.CDLL(None).prctl(8, 1, 0, 0, 0); os.setuid(5); os.setgid(6); os.setgroups([7])\n"
-        "print(os.getuid(), os.getgid(), os.getgroups())",
-        "5 6 [7]",
+        "os.system('setpriv --reuid 5 --regid 6 --groups 7 --nnp --inh-caps=-all'"
+        " ' --bounding-set=-all grep -E \"^(Uid|Groups|CapBnd|NoNew)\" /proc/self/status | xargs')",
+        "Uid: 5 5 5 5 Groups: 7 CapBnd: 0000000000000000 NoNewPrivs: 1",
     ),
     "chroot to /": ("print(os.chroot('/'))", "None"),
     "namespaces": ("print(os.path.exists('/proc/self/ns/net'))", "True"),

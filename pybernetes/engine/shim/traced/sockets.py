@@ -1,33 +1,46 @@
-"""Handles bind, connect and sendto, so that containers have their own ports on the host's network.
+"""Handles the system calls with socket addresses, so that containers have their own ports.
 
 A server for all addresses gets the spec's `ip`, and a server for localhost gets a second address in
 127/8. A symlink in the directory `ports` records which, for all containers with that IP: there,
 that port of localhost leads to this address. Every other port of localhost is the host's.
+
+A Unix socket's path on the host may be too long, so it is named by the tracer's descriptor of its
+directory. Calls that return an address get back the one that the program asked for.
 """
 
 import errno
 import os
+import re
+import struct
 import sys
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa
 
+from pybernetes.linux.high_ports import Ports
+
 from ...spec import Spec
-from .paths import absolute
+from .kernel import CPU
+from .paths import descriptor, require_new
 from .root import Root
-from .thread import WORD_BYTES, Action, Rewrite, Thread, as_int, failure
+from .thread import Action, Rewrite, Thread, as_int, failure
 
 ADDRESS_BYTES_MAX, UNIX_PATH_BYTES_MAX = 128, 107
-INET6_ADDRESS_BYTES = 28
 MAPPED = bytes(10) + b"\xff\xff"
 """The prefix with which an IPv6 socket uses an IPv4 address."""
 HOSTS: dict[int, slice] = {AF_INET: slice(4, 8), AF_INET6: slice(8, 24)}
 """Where a socket address has its IP."""
 ANY = (bytes(4), bytes(16), MAPPED + bytes(4))
 LOCALHOST = (b"\x7f\0\0\1", bytes(15) + b"\1", MAPPED + b"\x7f\0\0\1")
-HIGH_PORT_OFFSET, PRIVILEGED_PORTS = 64_000, range(1, 1024)
-"""See `pybernetes.linux.high_ports`."""
 LOCALHOST_OFFSET = 160
 """Subtracted from the second byte of the IP, which gives a range that no cluster chooses."""
+ALIAS = re.compile(rb"(/proc/\d+/fd/\d+)(/[^/]+)")
+ALIASES_MAX, REMEMBERED_MAX = 256, 4096
+LENGTH = struct.Struct("I")
+MESSAGE = struct.Struct("qI4x5q")
+"""struct msghdr, which begins with the address and its length."""
+LENGTH_AT, BATCHED_BYTES, BATCH_MAX = 8, 64, 1024
 
 
 class Sockets:
@@ -35,127 +48,230 @@ class Sockets:
 
     def __init__(self, root: Root, spec: Spec) -> None:
         self._root = root
-        self._ports = spec.ports
-        self._offset = HIGH_PORT_OFFSET if spec.high_ports else 0
+        self._directory = spec.ports
+        self._ports = Ports(spec.diverted_ports or f"{spec.ports}/diverted", spec.high_ports)
         self._is_own = bool(spec.ip)
         self._ip = inet_aton(spec.ip or "127.0.0.1")
         self._localhost = bytes([127, (self._ip[1] - LOCALHOST_OFFSET) % 256, *self._ip[2:]])
-        self._names: dict[int, bytes] = {}
-        """The address that the container gave to each Unix socket, by its inode."""
+        self._asked: dict[tuple[int, bytes], bytes] = {}
+        """The latest addresses that programs gave, by a socket's inode and its peer's real one."""
+        self._aliases: dict[bytes, tuple[int, bytes]] = {}
+        """The descriptor and the given address of the latest Unix sockets, by their real path."""
 
-    def bind(self, thread: Thread) -> Action:
-        """Return the call that binds an address of the container."""
-        family, port, address = _read(thread, 1)
+    def handlers(self) -> dict[str, Callable[[Thread], Action]]:
+        """Return the handlers by the names of their calls."""
+        return {
+            "bind": self._bind,
+            "connect": partial(self._send, 1),
+            "sendto": partial(self._send, 4),
+            "sendmsg": partial(self._send_messages, is_batch=False),
+            "sendmmsg": partial(self._send_messages, is_batch=True),
+            "getsockname": partial(self._receive, 1, is_own=True),
+            "getpeername": partial(self._receive, 1),
+            "recvfrom": partial(self._receive, 4),
+            "recvmsg": partial(self._receive_messages, is_batch=False),
+            "recvmmsg": partial(self._receive_messages, is_batch=True),
+        }
+
+    def _bind(self, thread: Thread) -> Action:
+        given = address = _read(thread, *thread.arguments[1:3])
+        family, port = _family(given), _port(given)
         if family == AF_UNIX:
-            if action := self._unix(thread, 1, address, follow=False):
-                self._names[_inode(thread)] = address[:2] + address[2:].partition(b"\0")[0] + b"\0"
-            return action
-        if not self._is_for_container(family, port, address):
-            return self._rewrite(1, address, address)
-        ip = self._ip if address[HOSTS[family]] in ANY else self._localhost
+            return _with_address(1, given, self._unix(thread, given, is_new=True))
+        if is_moved := self._is_for_container(given):
+            address = _with_ip(given, self._ip if given[HOSTS[family]] in ANY else self._localhost)
+        if _is_tcp(thread):
+            address = _with_port(address, self._ports.for_listener)
+        else:
+            address = _with_port(address, partial(self._ports.real, is_tcp=False))
         # An IPv6-only socket cannot have an IPv4 address. Some port will do: no client needs it.
-        unused = (LOCALHOST[1], ANY[1])
-        choices = [_shifted(_with_ip(family, address, ip), self._offset)]
-        choices += [address[:2] + bytes(6) + each + address[24:] for each in unused]
+        unused = (LOCALHOST[1], ANY[1]) if is_moved and family == AF_INET6 else ()
+        choices = [address, *(given[:2] + bytes(6) + each + given[24:] for each in unused)]
 
         def record(result: int) -> int | None:
-            is_refused = family == AF_INET6 and -result in (errno.EINVAL, errno.EADDRNOTAVAIL)
-            if is_refused and thread.attempt < len(unused):
+            if -result in (errno.EINVAL, errno.EADDRNOTAVAIL) and thread.attempt < len(unused):
                 return None
-            if result == 0 and not thread.attempt:
-                os.makedirs(self._ports, exist_ok=True)
-                os.symlink(inet_ntoa(ip), new := f"{self._ports}/new-{os.getpid()}")
-                os.rename(new, f"{self._ports}/{port}")
+            if result == 0:
+                self._remember(thread, b"", given)
+            if result == 0 and is_moved and not thread.attempt:
+                os.makedirs(self._directory, exist_ok=True)
+                os.symlink(_host(address), new := f"{self._directory}/new-{os.getpid()}")
+                os.rename(new, f"{self._directory}/{port}")
             return result
 
-        return Rewrite({1: choices[thread.attempt]}, record)
+        return None if address == given else Rewrite({1: choices[thread.attempt]}, record)
 
-    def connect(self, index: int, thread: Thread) -> Action:
-        """Return the call that reaches the address in argument `index`."""
-        family, port, address = _read(thread, index)
-        if family == AF_UNIX:
-            return self._unix(thread, index, address, follow=True)
-        if self._is_for_container(family, port, address):
-            with suppress(FileNotFoundError):
-                ip = inet_aton(os.readlink(f"{self._ports}/{port}"))
-                return self._rewrite(index, address, _with_ip(family, address, ip))
-        return self._rewrite(index, address, address)
+    def _send(self, index: int, thread: Thread) -> Action:
+        if not thread.arguments[index]:
+            return None
+        given = _read(thread, *thread.arguments[index : index + 2])
+        return _with_address(index, given, self._destination(thread, given))
 
-    def getsockname(self, thread: Thread) -> Action:
-        """Report the path or port that was asked, which programs pass on to their clients."""
-        if not (name := self._names and self._names.get(_inode(thread))):
-            return self._show_port(thread, thread.arguments[1])
-        size = int.from_bytes(thread.read(thread.arguments[2], 4), sys.byteorder)
-        thread.write(thread.arguments[1], name[:size])
-        thread.write(thread.arguments[2], len(name).to_bytes(4, sys.byteorder))
-        return 0
+    def _send_messages(self, thread: Thread, *, is_batch: bool) -> Action:
+        """Of a batch with addresses, send only the first; the program then sends the others."""
+        messages = _messages(thread, is_batch=is_batch)
+        if not any(place and size for place, size, *_ in messages):
+            return None
+        place, size, *rest = messages[0]
+        address = self._destination(thread, _read(thread, place, size)) if place and size else b""
 
-    def receive(self, is_message: bool, thread: Thread) -> Action:
-        """Report a datagram's source with the port that was asked: resolvers compare them."""
-        place = thread.arguments[4]
-        if is_message:  # the first field of struct msghdr
-            place = int.from_bytes(thread.read(thread.arguments[1], WORD_BYTES), sys.byteorder)
-        return self._show_port(thread, place)
-
-    def _show_port(self, thread: Thread, place: int) -> Action:
-        def restore_port(result: int) -> int:
+        def count(result: int) -> int:
             if result >= 0:
-                address = thread.read(place, INET6_ADDRESS_BYTES)
-                if (shown := _shifted(address, -self._offset)) != address:
-                    thread.write(place, shown[:4])
+                thread.write(thread.arguments[1] + MESSAGE.size, LENGTH.pack(result))
+            return min(result, 1)
+
+        message, flags = (address or 0, len(address), *rest), thread.arguments[2 + is_batch]
+        return Rewrite(
+            {1: [*message], 2: flags}, count if is_batch else None, CPU.numbers["sendmsg"]
+        )
+
+    def _destination(self, thread: Thread, given: bytes) -> bytes:
+        if _family(address := given) == AF_UNIX:
+            return self._unix(thread, given, is_new=False)
+        if self._is_for_container(given):
+            with suppress(FileNotFoundError):
+                ip = os.readlink(f"{self._directory}/{_port(given)}")
+                address = _with_ip(given, inet_aton(ip))
+        moved = _with_port(address, self._ports.real)
+        if moved != address and not _is_tcp(thread):
+            moved = _with_port(address, partial(self._ports.real, is_tcp=False))
+        if address != given:
+            self._remember(thread, _key(moved), given)
+        return moved
+
+    def _receive(self, index: int, thread: Thread, *, is_own: bool = False) -> Action:
+        place, length_at = thread.arguments[index : index + 2]
+        if not (place and length_at):
+            return None
+        (room,) = LENGTH.unpack(thread.read(length_at, LENGTH.size))
+
+        def show(result: int) -> int:
+            if result >= 0:
+                self._show(thread, place, length_at, room, is_own=is_own)
             return result
 
-        return Rewrite({}, restore_port) if place and self._offset else None
+        return Rewrite({}, show)
 
-    def _rewrite(self, index: int, given: bytes, address: bytes) -> Action:
-        address = _shifted(address, self._offset)
-        return None if address == given else Rewrite({index: address})
+    def _receive_messages(self, thread: Thread, *, is_batch: bool) -> Action:
+        messages = _messages(thread, is_batch=is_batch)
 
-    def _is_for_container(self, family: int, port: int, address: bytes) -> bool:
-        is_inet = self._is_own and port != 0 and family in HOSTS
-        return is_inet and address[HOSTS[family]] in (*ANY, *LOCALHOST)
+        def show(result: int) -> int:
+            for index, (place, room, *_) in enumerate(messages[: result if is_batch else 1]):
+                if place and result >= 0:
+                    length_at = thread.arguments[1] + index * BATCHED_BYTES + LENGTH_AT
+                    self._show(thread, place, length_at, room)
+            return result
 
-    def _unix(self, thread: Thread, index: int, address: bytes, *, follow: bool) -> Action:
-        """Name the socket by a descriptor of the tracer, since the host's path may be too long."""
-        if not (name := address[2:].partition(b"\0")[0]):
-            return None  # an abstract socket
-        path = self._root.resolve(absolute(self._root, thread, name), thread.pid, follow=follow)
-        if not follow and self._root.is_read_only(path):
-            raise failure(errno.EROFS)
-        parent, name = os.path.split(self._root.on_host(path))
+        return Rewrite({}, show) if any(each[0] for each in messages) else None
+
+    def _show(
+        self, thread: Thread, place: int, length_at: int, room: int, *, is_own: bool = False
+    ) -> None:
+        """Replace an address that a call has returned."""
+        (size,) = LENGTH.unpack(thread.read(length_at, LENGTH.size))
+        shown = real = thread.read(place, min(size, room))
+        if _family(real) == AF_UNIX and (alias := ALIAS.fullmatch(_unix_path(real))):
+            with suppress(OSError):  # another container's tracer has exited
+                _, path = self._aliases.get(alias[0], (0, b""))
+                path = path or self._root.in_container(os.readlink(alias[1])) + alias[2]
+                shown = real[:2] + path + b"\0"
+        elif _family(real) in HOSTS and size <= room:
+            shown = _with_port(real, self._ports.asked)
+            if self._is_own and real[HOSTS[_family(real)]].endswith(self._localhost):
+                shown = _with_ip(shown, LOCALHOST[0])
+            if self._asked:
+                key = _inode(thread), b"" if is_own else _key(real)
+                shown = self._asked.get(key, shown).ljust(size, b"\0")[:size]
+        if shown != real:
+            thread.write(place, shown[:room])
+            thread.write(length_at, LENGTH.pack(len(shown)))
+
+    def _remember(self, thread: Thread, peer: bytes, given: bytes) -> None:
+        self._asked[_inode(thread), peer] = given
+        if len(self._asked) > REMEMBERED_MAX:
+            del self._asked[next(iter(self._asked))]
+
+    def _is_for_container(self, address: bytes) -> bool:
+        is_inet = self._is_own and _port(address) != 0 and _family(address) in HOSTS
+        return is_inet and address[HOSTS[_family(address)]] in (*ANY, *LOCALHOST)
+
+    def _unix(self, thread: Thread, address: bytes, *, is_new: bool) -> bytes:
+        """Return the real address of a Unix socket. Raises OSError."""
+        if not (given := _unix_path(address)) or (ALIAS.fullmatch(given) and not is_new):
+            return address  # an abstract socket has no path
+        file = self._root.resolve(given, thread, follow=not is_new)
+        if is_new and file.found:
+            raise failure(errno.EADDRINUSE)
+        if is_new:
+            require_new(self._root, thread, file)
+        if file.host == given:
+            return address
+        parent, name = os.path.split(file.host)
         thread.held = os.open(parent, os.O_PATH | os.O_DIRECTORY)
-        short = b"/proc/%d/fd/%d/%s" % (os.getpid(), thread.held, name)
-        if len(short) > UNIX_PATH_BYTES_MAX:
-            raise failure(errno.ENAMETOOLONG)
-        return Rewrite({index: address[:2] + short, index + 1: len(short) + 3})
+        alias = b"/proc/%d/fd/%d/%s" % (os.getpid(), thread.held, name)
+        if len(alias) > UNIX_PATH_BYTES_MAX:
+            raise self._root.refusal("a Unix socket with such a long name", errno.ENAMETOOLONG)
+        if is_new:  # its peers reply to the alias
+            self._aliases[alias], thread.held = (thread.held, given), None
+            if len(self._aliases) > ALIASES_MAX:
+                os.close(self._aliases.pop(next(iter(self._aliases)))[0])
+        return address[:2] + alias + b"\0"
 
 
 def _inode(thread: Thread) -> int:
-    return os.stat(f"/proc/{thread.tid}/fd/{as_int(thread.arguments[0])}").st_ino
+    return descriptor(thread, as_int(thread.arguments[0])).info.st_ino
 
 
-def _read(thread: Thread, index: int) -> tuple[int, int, bytes]:
-    """Return the family, port and bytes of the socket address in an argument."""
-    size = as_int(thread.arguments[index + 1])
-    if not 2 <= size <= ADDRESS_BYTES_MAX:
+def _is_tcp(thread: Thread) -> bool:
+    socket = descriptor(thread, as_int(thread.arguments[0]))
+    return socket.attribute("system.sockprotoname").startswith(b"TCP")
+
+
+def _messages(thread: Thread, *, is_batch: bool) -> list[tuple[int, ...]]:
+    count = min(thread.arguments[2] & 0xFFFFFFFF, BATCH_MAX) if is_batch else 1
+    data = thread.read(thread.arguments[1], count * BATCHED_BYTES if is_batch else MESSAGE.size)
+    return [MESSAGE.unpack_from(data, index * BATCHED_BYTES) for index in range(count)]
+
+
+def _read(thread: Thread, place: int, size: int) -> bytes:
+    if not 0 <= as_int(size) <= ADDRESS_BYTES_MAX:
         raise failure(errno.EINVAL)
-    address = thread.read(thread.arguments[index], size)
-    return int.from_bytes(address[:2], sys.byteorder), int.from_bytes(address[2:4]), address
+    return thread.read(place, as_int(size))
 
 
-def _shifted(address: bytes, offset: int) -> bytes:
-    """Move a privileged port of the cluster up, or with a negative offset back."""
-    place, port = (
-        HOSTS.get(int.from_bytes(address[:2], sys.byteorder)),
-        int.from_bytes(address[2:4]),
-    )
-    ip = address[place].removeprefix(MAPPED) if place else b""
-    if len(ip) == 4 and ip[0] == 127 and ip[1] and min(port, port + offset) in PRIVILEGED_PORTS:
-        return address[:2] + (port + offset).to_bytes(2) + address[4:]
-    return address
+def _family(address: bytes) -> int:
+    return int.from_bytes(address[:2], sys.byteorder)
 
 
-def _with_ip(family: int, address: bytes, ip: bytes) -> bytes:
-    place = HOSTS[family]
-    ip = MAPPED + ip if family == AF_INET6 else ip
+def _port(address: bytes) -> int:
+    return int.from_bytes(address[2:4])
+
+
+def _host(address: bytes) -> str:
+    """Return the IPv4 address in a socket address; empty if it has none."""
+    ip = address[HOSTS.get(_family(address), slice(0))].removeprefix(MAPPED)
+    return inet_ntoa(ip) if len(ip) == 4 else ""
+
+
+def _key(address: bytes) -> bytes:
+    return address[2:4] + address[HOSTS[_family(address)]]
+
+
+def _unix_path(address: bytes) -> bytes:
+    return address[2:].partition(b"\0")[0]
+
+
+def _with_address(index: int, given: bytes, address: bytes) -> Action:
+    return None if address == given else Rewrite({index: address, index + 1: len(address)})
+
+
+def _with_port(address: bytes, translate: Callable[[str, int], int]) -> bytes:
+    if not (host := _host(address)):
+        return address
+    return address[:2] + translate(host, _port(address)).to_bytes(2) + address[4:]
+
+
+def _with_ip(address: bytes, ip: bytes) -> bytes:
+    place = HOSTS[_family(address)]
+    ip = MAPPED + ip if _family(address) == AF_INET6 else ip
     return address[: place.start] + ip + address[place.stop :]

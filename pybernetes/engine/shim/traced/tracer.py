@@ -25,7 +25,7 @@ from pybernetes.linux import capabilities, namespaces, prctl
 from pybernetes.linux.pids import exit_descriptor
 
 from ...spec import Spec, StartError
-from . import ids, kernel, paths, programs
+from . import ids, kernel, metadata, paths, programs
 from .kernel import CPU
 from .root import Root
 from .sockets import Sockets
@@ -62,21 +62,14 @@ def enter(spec: Spec, container_pid: int) -> None:
     `container_pid` is the tracer of the container's first process, which stands in for PID 1.
     """
     root = Root(spec, container_pid)
-    sockets = Sockets(root, spec)
+    with_root = {**paths.HANDLERS, **metadata.HANDLERS, **programs.HANDLERS}
+    with_root |= {"kill": ids.kill, "ptrace": ids.ptrace}
     handlers: dict[str, Callable[[Thread], Action]] = {
-        **{name: partial(handler, root) for name, handler in paths.HANDLERS.items()},
+        **{name: partial(handler, root) for name, handler in with_root.items()},
         **ids.HANDLERS,
-        "execve": partial(programs.execve, root),
-        "bind": sockets.bind,
-        "connect": partial(sockets.connect, 1),
-        "getsockname": sockets.getsockname,
-        "sendto": partial(sockets.connect, 4),
+        **Sockets(root, spec).handlers(),
         "uname": partial(ids.uname, spec.hostname.encode()),
-        "kill": partial(ids.kill, container_pid),
     }
-    if spec.high_ports:  # only then, because some programs read all their data this way
-        handlers["recvfrom"] = partial(sockets.receive, False)
-        handlers["recvmsg"] = partial(sockets.receive, True)
     # The tracer and its tracees may inspect each other only with the same capabilities.
     capabilities.keep_now(spec.capabilities or ())
     numbered = {CPU.numbers[x]: handlers[x] for x in handlers.keys() & CPU.numbers}
@@ -195,6 +188,7 @@ class Tracer:
             former = self._threads.get(_message(thread), thread)
             self._forget(former.tid)
             thread = Thread(thread.tid, former)
+            thread.credentials = former.after_exec
         is_signal = not event and number != SYSCALL_STOP and not self._is_freeze(thread, number)
         request = CONT if thread.state is State.RUNNING else SYSCALL
         ptrace(request, thread.tid, 0, number if is_signal else 0)
@@ -214,7 +208,8 @@ class Tracer:
         child, flags = Thread(tid, parent), CLONE_VM if is_vfork else 0
         with suppress(ProcessLookupError):
             flags = parent.arguments[0] if parent.load_call() == CPU.numbers["clone"] else flags
-        child.pid = parent.pid if flags & CLONE_THREAD else tid
+        if flags & CLONE_THREAD:
+            child.pid, child.view = parent.pid, parent.view
         if flags & CLONE_VM:
             child.unused_scratch = parent.unused_scratch
         else:  # it has a copy of the memory
@@ -250,7 +245,7 @@ class Tracer:
         elif arguments:
             if memory:
                 thread.write(address, memory)
-            thread.change_call(arguments)
+            thread.change_call(arguments, rewrite.number)
         thread.after = rewrite.after
         thread.advance(self._change)
 

@@ -98,7 +98,7 @@ class ProcessRuntime(ContainerRuntime):
             config.rootless_network, config.cluster_cidr, config.service_cidr
         )
         self._no_holder = failure(config.rootless_network)
-        self._has_high_ports = high_ports.is_used(config.rootless_network)
+        self._ports = high_ports.of(config.rootless_network)
         self.shares_network = not self._privileged and self._holder is None
         self._images = LocalImages(config)
         self._mounted: dict[str, dict[str, ExitStack]] = {}
@@ -294,7 +294,8 @@ class ProcessRuntime(ContainerRuntime):
             emit(reason, text)
         if mode.is_traced:
             emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
-        return spec._replace(ip=traced_ip, ports=str(files.ports), high_ports=self._has_high_ports)
+        spec = spec._replace(ip=traced_ip, ports=str(files.ports))
+        return spec._replace(**self._ports._asdict()) if self._ports else spec
 
     async def _restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
@@ -417,8 +418,8 @@ class ProcessRuntime(ContainerRuntime):
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
-        if self._has_high_ports and host.startswith("127."):
-            return high_ports.Socket()
+        if self._ports and host.startswith("127."):
+            return high_ports.Socket(self._ports)
         if self._holder is None or not self._holder.has(host):
             return None
         return (await in_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
