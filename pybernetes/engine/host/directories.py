@@ -18,13 +18,14 @@ from pybernetes.linux import IS_LINUX
 from pybernetes.linux.files import sync_directory
 from pybernetes.linux.users import Ids
 
-from . import folders, trees, usage, volume_owners
+from . import folders, recorded_volumes, trees, usage, volume_owners
 
 
 def copy(source: Path, partial: Path, target: Path) -> None:
     """Copy a tree to `partial`, and rename it to `target` when complete. Raises OSError."""
     remove(partial)
     _require_space(source, target.parent)
+    is_recorded = recorded_volumes.marker(source).exists()
     try:
         if IS_LINUX:
             records = trees.read(source.parent, [source.name])
@@ -33,6 +34,10 @@ def copy(source: Path, partial: Path, target: Path) -> None:
         else:  # without containers, nothing changes files during the copy or owns any
             shutil.copytree(source, partial, symlinks=True)
             os.sync()
+        if is_recorded != recorded_volumes.marker(source).exists():
+            raise OSError(errno.EBUSY, "the owners of its files were converted meanwhile")
+        if is_recorded:
+            recorded_volumes.mark(target)
     except OSError:
         remove(partial)
         raise
@@ -93,6 +98,8 @@ def main(*arguments: str) -> None:
             case ("convert", path, *ids):
                 old, new = (Ids(*map(int, each)) for each in (ids[:2], ids[2:]))
                 volume_owners.convert(Path(path), old, new)
+            case ("realize", path, *ids):
+                recorded_volumes.realize(Path(path), Ids(*map(int, ids)))
             case ("remove", path):
                 folders.remove_own(Path(path))
     except OSError as error:

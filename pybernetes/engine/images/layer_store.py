@@ -24,7 +24,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
-from pybernetes.linux import users
+from pybernetes.linux import ownership_records, users
 from pybernetes.linux.files import names_in, replace_file, sync_directory
 from pybernetes.linux.machine import boot_id
 from pybernetes.primitives.dataclass import dataclass
@@ -68,6 +68,12 @@ def kind() -> str:
         return TRACED_KIND if recording.is_on() else USER_KIND
     is_real = users.last_ids().uid == users.ID_MAX
     return ROOT_KIND if is_real else USER_KIND
+
+
+def is_recorded(layer: Path) -> bool:
+    """Return whether a layer has records of its owners, which its file system may not allow."""
+    is_traced = layer.name.startswith(TRACED_KIND)
+    return is_traced and ownership_records.STAT in folders.xattr_names(str(layer))
 
 
 class LayerStore:

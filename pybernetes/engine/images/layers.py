@@ -8,9 +8,10 @@ import socket
 import stat
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from contextlib import ExitStack, aclosing, suppress
+from contextlib import ExitStack, aclosing, closing, suppress
 from functools import cache, partial
 from importlib.util import find_spec
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -20,9 +21,10 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
-from ..core.manifests import Blob, ImageError, layer_names
+from ..core.manifests import Blob, ImageError, digest_of, layer_names
 from ..host import recording
 from ..host.folders import DIRECTORY_FLAGS, run_as_root
+from .pack import packed
 from .store import EMPTY_LAYER, Store, layer_name
 
 UNPACK = f"""import sys; sys.path += sys.argv[4:]
@@ -33,6 +35,8 @@ DOWNLOADS = 3
 """Concurrent downloads per image, as in Docker."""
 POLL_INTERVAL_S = 0.1
 """Poll interval while another process unpacks a layer; flock has no notification."""
+PIECES_MAX = 32
+"""How many headers and chunks of a layer a thread packs at once."""
 FREE_BYTES_MIN = 256 << 20
 """Disk space that unpacking a layer must leave free."""
 
@@ -83,6 +87,21 @@ async def ensure_copy(store: Store, layer: str, owner: Ids, locks: ExitStack) ->
 
     await _ensure_layer(store, name := f"{layer}-{owner.uid}-{owner.gid}", fill, locks)
     return store.layer(name)
+
+
+async def ensure_real(store: Store, names: Sequence[str], locks: ExitStack) -> tuple[str, ...]:
+    """Like `ensure`, for copies of locked layers with records, in which those are applied.
+
+    The copies get names of their own, because they lack devices and the owners of symlinks.
+    """
+
+    async def content(blob: Blob) -> AsyncGenerator[bytes, None]:
+        with closing(packed(store.layer(blob.digest))) as pieces:
+            while chunk := await in_thread(b"".join, islice(pieces, PIECES_MAX)):
+                yield chunk
+
+    ids = [f"recorded-{digest_of(each.encode())}" for each in reversed(names)]
+    return await ensure(store, [Blob(each, 0) for each in reversed(names)], ids, content, locks)
 
 
 async def _fill(

@@ -7,10 +7,7 @@ archive cannot change what the user's other clusters find in the shared store.
 
 import asyncio
 import hashlib
-import os
-import stat
-import tarfile
-from collections.abc import AsyncGenerator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -19,24 +16,16 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from pybernetes.engine.core.manifests import Blob, ImageError
-from pybernetes.engine.host import privileges, trees, user_namespace
+from pybernetes.engine.host import privileges, recording, user_namespace
 from pybernetes.engine.images import layer_store, layers
+from pybernetes.engine.images.pack import packed as tar_of
 from pybernetes.engine.images.store import OWNERS, Store, StoredImage, has_owners
-from pybernetes.engine.images.unpack import OPAQUE, OVERLAY_XATTRS, WHITEOUT, XATTR
 
 from . import parts
 
 INDEX: Final = "images"
 ON_HOST, IS_HOST_ROOT = user_namespace.host_ids(), privileges.is_host_root()
 """Known before this program enters a user namespace."""
-TYPES: Final = {
-    stat.S_IFREG: tarfile.REGTYPE,
-    stat.S_IFDIR: tarfile.DIRTYPE,
-    stat.S_IFLNK: tarfile.SYMTYPE,
-    stat.S_IFIFO: tarfile.FIFOTYPE,
-    stat.S_IFCHR: tarfile.CHRTYPE,
-    stat.S_IFBLK: tarfile.BLKTYPE,
-}
 
 Digest = Annotated[str, msgspec.Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
 
@@ -77,8 +66,9 @@ def pack(data_dir: Path) -> None:
             for name in image.layers:
                 if name not in packed:
                     packed[name] = _pack_layer(store.layer(name), len(packed) + 1)
+            is_recorded = layer_store.is_recorded(store.layer(image.layers[0]))
         stack = [packed[name] for name in reversed(image.layers)]
-        is_owned = IS_HOST_ROOT or has_owners(image.layers[0])
+        is_owned = IS_HOST_ROOT or is_recorded or has_owners(image.layers[0])
         images.append(Image(image.id, image.size_bytes, {**image.document}, names, stack, is_owned))
     if lost := (loaded & _loaded(store)).difference(*(each.names for each in images)):
         raise OSError(
@@ -98,55 +88,12 @@ def _pack_layer(directory: Path, number: int) -> Layer:
     digest = hashlib.sha256()
 
     def contents() -> Iterator[bytes]:
-        for batch in parts.batches(as_tar(trees.read(directory, os.listdir(directory)))):
+        for batch in parts.batches(tar_of(directory)):
             digest.update(content := b"".join(batch))
             yield content
 
     parts.emit(f"layer-{number}", contents())
     return Layer(directory.name.removesuffix(OWNERS), number, f"sha256:{digest.hexdigest()}")
-
-
-def as_tar(records: Iterable[trees.Record]) -> Iterator[bytes]:
-    """Yield an OCI layer with the files of an overlayfs layer."""
-    path: list[str] = []
-    linked: dict[int, str] = {}
-    written = size = 0
-    for each in records:
-        if isinstance(each, trees.Data):
-            yield from _zeros(each.offset - written)
-            yield each.content
-            written = each.offset + len(each.content)
-            continue
-        yield from _zeros(size - written + -size % tarfile.BLOCKSIZE)
-        path[each.depth :], written, size = [each.name.decode(errors="surrogateescape")], 0, 0
-        for info in _headers(each, path, linked):
-            size = info.size
-            yield info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
-    yield from _zeros(size - written + -size % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
-
-
-def _headers(entry: trees.Entry, path: list[str], linked: dict[int, str]) -> list[tarfile.TarInfo]:
-    xattrs = {os.fsdecode(k): v.decode(errors="surrogateescape") for k, v in entry.xattrs}
-    overlay = {k.rpartition(".")[2]: v for k, v in xattrs.items() if k.startswith(OVERLAY_XATTRS)}
-    if "whiteout" in overlay or (stat.S_ISCHR(entry.mode) and not entry.device):
-        return [tarfile.TarInfo("/".join((*path[:-1], WHITEOUT + path[-1])))]
-    info = tarfile.TarInfo("/".join(path))
-    info.mode, info.uid, info.gid = stat.S_IMODE(entry.mode), entry.uid, entry.gid
-    info.mtime = entry.times_ns[1] // 10**9
-    if entry.inode and (first := linked.setdefault(entry.inode, info.name)) != info.name:
-        info.type, info.linkname = tarfile.LNKTYPE, first
-        return [info]
-    info.type, info.size = TYPES[stat.S_IFMT(entry.mode)], entry.size
-    info.linkname = entry.target.decode(errors="surrogateescape")
-    info.devmajor, info.devminor = os.major(entry.device), os.minor(entry.device)
-    info.pax_headers = {XATTR + k: v for k, v in xattrs.items() if not k.startswith(OVERLAY_XATTRS)}
-    is_opaque = overlay.get("opaque") == "y"
-    return [info, tarfile.TarInfo(f"{info.name}/{OPAQUE}")] if is_opaque else [info]
-
-
-def _zeros(count: int) -> Iterator[bytes]:
-    for start in range(0, count, trees.DATA_BYTES_MAX):
-        yield bytes(min(trees.DATA_BYTES_MAX, count - start))
 
 
 def unpack(data_dir: Path, source: parts.Source) -> None:
@@ -157,6 +104,8 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         for image in images:
             if image.has_owners and user_namespace.host_ids() != ON_HOST:
                 user_namespace.record_entry(ON_HOST)  # from now on, layers are named with OWNERS
+            elif image.has_owners and not recording.is_on():
+                recording.detect()  # not earlier: an image without owners must get no records
             asyncio.run(_add(store, image, source))
     except ImageError as error:
         raise OSError(str(error)) from error

@@ -1,6 +1,7 @@
 """The program that packs and unpacks a cluster's local PVs; see `parts`.
 
-The part `volumes-N` has the trees of node N, and `volume-bytes` the size of all their data.
+The part `volumes-N` has the trees of node N, and `volume-bytes` the size of all their data. Owners
+that a tracer has recorded are packed as if they were real.
 """
 
 import errno
@@ -13,7 +14,15 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from pybernetes.engine.host import folders, privileges, trees, volume_owners
+from pybernetes.engine.host import (
+    folders,
+    privileges,
+    recorded_trees,
+    recorded_volumes,
+    recording,
+    trees,
+    volume_owners,
+)
 from pybernetes.linux import users
 
 from . import parts
@@ -34,15 +43,16 @@ def pack(data_dir: Path) -> None:
     """
     size_bytes = 0
 
-    def marked(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
+    def marked(records: Iterable[trees.Record], marks: dict[str, bytes]) -> Iterator[trees.Record]:
         nonlocal size_bytes
         for each in records:
             if isinstance(each, trees.Data):
                 size_bytes += len(each.content)
             elif each.depth == 0 and not stat.S_ISDIR(each.mode):
                 raise OSError(f"the PV {os.fsdecode(each.name)} is not a directory")
-            elif each.depth == 0 and IS_HOST_ROOT and REAL_IDS[0] not in dict(each.xattrs):
-                each.xattrs.append(REAL_IDS)
+            elif each.depth == 0 and REAL_IDS[0] not in dict(each.xattrs):
+                mark = marks.get(os.fsdecode(each.name), REAL_IDS[1] if IS_HOST_ROOT else None)
+                each.xattrs += [] if mark is None else [(REAL_IDS[0], mark)]
             yield each
 
     roots = {each: os.listdir(each) for each in sorted(data_dir.glob("nodes/node-*/local-volumes"))}
@@ -50,7 +60,10 @@ def pack(data_dir: Path) -> None:
     for root, listed in roots.items():
         names = [name for name in listed if not name.startswith(".")]
         part = f"volumes-{root.parent.name.removeprefix('node-')}"
-        parts.emit_values(part, marked(trees.read(root, names, now_ns)))
+        recorded = [name for name in names if recorded_volumes.marker(root / name).exists()]
+        marks = {name: recorded_volumes.owners_mark(root / name) for name in recorded}
+        records = recorded_trees.as_seen(trees.read(root, names, now_ns), marks)
+        parts.emit_values(part, marked(records, marks))
     parts.emit_values(SIZE, [size_bytes])
 
 
@@ -66,22 +79,30 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         if len(refused) < NAMED_MAX:
             refused.append(f"{path!r} ({error.strerror})")
 
+    recording.detect()
     record: Any = trees.Record
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
         trees.write(root, _for_this_user(source.values(part, record)), note)
+        for volume in root.iterdir() if recording.is_on() else ():
+            recorded_volumes.mark(volume)
         folders.sync(root)
     if refused:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
 
 
 def _for_this_user(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
-    """Give files the nearest IDs that this process has, and mark the PVs accordingly."""
+    """Give files the nearest IDs that this process has, or records, and mark the PVs."""
     last_uid, last_gid = users.last_ids()
-    may_chown = os.geteuid() == 0 and privileges.can_switch_users()
+    may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not recording.is_on()
+    mark = None
     for each in records:
         if isinstance(each, trees.Entry):
+            mark = dict(each.xattrs).get(REAL_IDS[0]) if each.depth == 0 else mark
+            if recording.is_on():  # with ONE_OWNER, root's files belong to the container's user
+                has_owner = mark == REAL_IDS[1] or bool(mark and each.uid)
+                recorded_trees.record(each, has_owner=has_owner)
             each.uid = min(each.uid, last_uid) if may_chown else os.geteuid()
             each.gid = min(each.gid, last_gid) if may_chown else os.getegid()
             if each.depth == 0:

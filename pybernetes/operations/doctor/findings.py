@@ -106,12 +106,13 @@ def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
 
 def _owner_restriction(spec: ClusterSpec, status: ContainerStatus) -> Restriction | None:
     """Return why the files of a container's image lack their owners."""
+    from pybernetes.engine.images.layer_store import TRACED_KIND
     from pybernetes.engine.images.store import Store, has_owners
 
     if not spec.is_rootless_full:
         return Restriction("without --full, an image's files lose their owners", USE_FULL)
     image = Store(spec.image_store).find(status.image_id)
-    if image is None or has_owners(image.layers[0]):
+    if image is None or has_owners(image.layers[0]) or image.layers[0].startswith(TRACED_KIND):
         return None
     cause = f'image "{status.image}" was stored without the owners of its files'
     fix = "load it again with `pybernetes load`, or pull it with imagePullPolicy: Always"

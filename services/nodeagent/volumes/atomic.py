@@ -16,7 +16,7 @@ from pybernetes.engine.host import user_namespace
 from pybernetes.engine.host.privileges import is_host_root, is_root
 
 from ..core.volumes.kinds import File
-from .ownership import set_group
+from .ownership import set_group, set_mode
 
 DIRECTORY_MODE = 0o755
 """The mode of directories; access is restricted per file."""
@@ -55,15 +55,15 @@ def _is_whole(target: Path, files: Iterable[File]) -> bool:
 
 def _write(target: Path, files: Iterable[File]) -> None:
     target.mkdir()
-    target.chmod(DIRECTORY_MODE)
+    set_mode(target, DIRECTORY_MODE)
     for file in files:
         path = target / file.path
         for parent in reversed(path.relative_to(target).parents[:-1]):
             if not (target / parent).exists():
                 (target / parent).mkdir()
-                (target / parent).chmod(DIRECTORY_MODE)
+                set_mode(target / parent, DIRECTORY_MODE)
         path.write_bytes(file.content)
-        path.chmod(file.mode)
+        set_mode(path, file.mode, file.user or 0)
         if file.user is not None and is_root():
             os.chown(path, user_namespace.nearest_uid(file.user), -1)
             if user_namespace.is_inside():  # Differs: a container may lack real IDs

@@ -16,7 +16,13 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from pybernetes.engine.host import directories, user_namespace, volume_owners
+from pybernetes.engine.host import (
+    directories,
+    recorded_volumes,
+    recording,
+    user_namespace,
+    volume_owners,
+)
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH, path_of
@@ -80,7 +86,7 @@ def _prepare(
             if not content.error:
                 directory.mkdir(parents=True, exist_ok=True)
                 # As in the kubelet, whose mount is read-only too. A tmpfs has the sticky bit.
-                directory.chmod(0o1777 if in_memory else 0o777)
+                ownership.set_mode(directory, 0o1777 if in_memory else 0o777)
                 ownership.set_group(directory, group, read_only=True, deep=False)
                 atomic.write(directory, files, group)
             elif not (directory / atomic.DATA).is_symlink():
@@ -220,7 +226,8 @@ def _empty(directory: Path, content: Empty, group: int | None) -> None:
     if not directory.is_dir():
         temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
         temporary.mkdir(parents=True, exist_ok=True)
-        temporary.chmod(0o777)
+        is_sticky = content.in_memory and recording.is_on()  # as the tmpfs that it stands in for
+        ownership.set_mode(temporary, 0o1777 if is_sticky else 0o777)
         ownership.set_group(temporary, group)
         temporary.rename(directory)
     if not content.in_memory or not is_root() or os.path.ismount(directory):
@@ -235,6 +242,8 @@ def _empty(directory: Path, content: Empty, group: int | None) -> None:
 
 def _local(content: Local, group: int | None, policy: str) -> Path:
     path = paths.local(content)
+    if content.may_create:
+        recorded_volumes.adapt(path)
     if content.may_create and user_namespace.has_subordinate_ids():
         volume_owners.mark_if_empty(path)
     if not content.read_only and not path.is_block_device():

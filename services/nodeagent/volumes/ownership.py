@@ -1,4 +1,6 @@
-"""Applies a pod's `fsGroup` to the files of a volume.
+"""Applies a pod's `fsGroup` to the files of a volume, or records it for the tracer.
+
+There, a file without a record stays as it is, because it belongs to every user.
 
 Running containers may modify a volume during the walk, so symlinks are never followed. Source:
 Kubernetes pkg/volume/volume_linux.go.
@@ -8,9 +10,12 @@ import os
 import stat
 from pathlib import Path
 
+from pybernetes.engine.host import recording
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.engine.host.user_namespace import nearest_gid
+from pybernetes.linux import ownership_records
 from pybernetes.linux.files import O_PATH, path_of
+from pybernetes.linux.ownership_records import Record
 
 READ_BITS, WRITE_BITS = 0o440, 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"
@@ -18,9 +23,22 @@ DIRECTORY_BITS = stat.S_ISGID | 0o110
 """Extra mode bits for directories; setgid makes new files inherit the group."""
 
 
+def set_mode(path: Path, mode: int, user: int = 0) -> None:
+    """Set the mode of a file that the agent has created; a record also gets this owner."""
+    if recording.is_on():
+        ownership_records.write(path, Record(user, 0, stat.S_IFMT(path.stat().st_mode) | mode))
+    else:
+        path.chmod(mode)
+
+
+def record_of(path: Path | str) -> Record | None:
+    """Return a file's record, if it has one and containers see it."""
+    return ownership_records.read(path, os.stat(path).st_mode) if recording.is_on() else None
+
+
 def set_group(path: Path, group: int | None, *, read_only: bool = False, deep: bool = True) -> None:
     """Set the group of a tree; the root comes last, because it marks the tree as done."""
-    if group is None or not is_root():
+    if group is None or not (is_root() or recording.is_on()):
         return
     group, mode = nearest_gid(group), READ_BITS if read_only else WRITE_BITS
     if deep and path.is_dir():
@@ -40,6 +58,9 @@ def _root_matches(path: Path, group: int) -> bool:
     """Return whether a volume's root directory already has the group and mode."""
     info = path.stat()
     required = WRITE_BITS | DIRECTORY_BITS
+    if recording.is_on():
+        record = record_of(path)
+        return record is None or (record.gid, record.mode & required) == (group, required)
     has_group = info.st_gid == nearest_gid(group)
     return has_group and info.st_mode & required == required and path.is_dir()
 
@@ -52,11 +73,14 @@ def _set_entry_group(name: str, directory: int | None, group: int, mode: int) ->
     try:
         entry_stat = os.fstat(descriptor)
         fd_path = path_of(descriptor)
-        if stat.S_ISLNK(entry_stat.st_mode):
-            os.chown(name, -1, group, dir_fd=directory, follow_symlinks=False)
-            return
-        os.chown(fd_path, -1, group)
         added = mode | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else mode
-        os.chmod(fd_path, stat.S_IMODE(entry_stat.st_mode) | added)
+        if recording.is_on():
+            if record := ownership_records.read(fd_path, entry_stat.st_mode):
+                ownership_records.write(fd_path, Record(record.uid, group, record.mode | added))
+        elif stat.S_ISLNK(entry_stat.st_mode):
+            os.chown(name, -1, group, dir_fd=directory, follow_symlinks=False)
+        else:
+            os.chown(fd_path, -1, group)
+            os.chmod(fd_path, stat.S_IMODE(entry_stat.st_mode) | added)
     finally:
         os.close(descriptor)

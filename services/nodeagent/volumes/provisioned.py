@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pybernetes.api.core_v1 import PersistentVolume
 from pybernetes.contracts import local_volumes
+from pybernetes.engine.host import recorded_volumes
 
 from ..core.pods.environment import ConfigError
 
@@ -63,7 +64,8 @@ def mark_used(data_dir: Path) -> None:
 
 
 def forget(data_dir: Path, name: str) -> None:
-    """Remove the record of a deleted PV."""
+    """Remove the records of a deleted PV."""
+    recorded_volumes.marker(root_of(data_dir) / name).unlink(missing_ok=True)
     _marker(data_dir, name).unlink(missing_ok=True)
 
 

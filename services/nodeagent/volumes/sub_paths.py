@@ -9,10 +9,11 @@ import os
 import stat
 from pathlib import Path
 
-from pybernetes.linux import mounting
+from pybernetes.linux import mounting, ownership_records
 from pybernetes.linux.files import O_PATH, path_of
 
 from ..core.pods.environment import ConfigError
+from .ownership import record_of
 
 OPEN_FLAGS = O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
@@ -28,7 +29,7 @@ def open_inside(volume: Path, relative: str, *, make: bool = True) -> int:
     if not path.is_relative_to(root):
         raise ConfigError("the path points outside its volume")
     current = os.open(root, OPEN_FLAGS)
-    mode = stat.S_IMODE(os.fstat(current).st_mode)
+    mode = stat.S_IMODE(record.mode if (record := record_of(root)) else os.fstat(current).st_mode)
     for name in path.relative_to(root).parts:
         try:
             child = _open_component(current, name, mode if make else None)
@@ -64,6 +65,10 @@ def _open_component(directory: int, name: str, mode: int | None) -> int:
         fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
         if stat.S_ISDIR(os.fstat(fd).st_mode):
             os.chmod(path_of(fd), mode)
+            if parent := record_of(path_of(directory)):
+                group = parent.gid if parent.mode & stat.S_ISGID else 0
+                record = ownership_records.Record(0, group, stat.S_IFDIR | mode)
+                ownership_records.write(path_of(fd), record)
     if stat.S_ISLNK(os.fstat(fd).st_mode):  # replaced by a symlink since it was resolved
         os.close(fd)
         raise ConfigError("the path contains a symlink that was created concurrently")

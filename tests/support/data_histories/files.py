@@ -14,13 +14,8 @@ OWNERS = (0, 0, 999)
 CHANGES = 8
 """The number of attempted changes in a layer or a write."""
 FILE, DIRECTORY, SYMLINK, FIFO = tarfile.REGTYPE, tarfile.DIRTYPE, tarfile.SYMTYPE, tarfile.FIFOTYPE
-LIST = """
-cd /; closed=$(find t data -type f ! -perm -400); echo $closed
-[ -z "$closed" ] || chmod u+r $closed
-tar c t data | base64
-[ -z "$closed" ] || chmod u-r $closed
-"""
-"""A script that prints a container's image and volume. A tracer's root obeys the modes."""
+LIST = "cd /; tar c t data | base64"
+"""A script that prints a container's image and volume."""
 
 
 @dataclass
@@ -39,14 +34,12 @@ Tree = dict[str, File]
 
 def parse(output: str) -> Tree:
     """Return the tree that LIST has printed."""
-    closed, _, text = output.partition("\n")
     tree: Tree = {}
-    with tarfile.open(fileobj=io.BytesIO(base64.b64decode(text))) as tar:
+    with tarfile.open(fileobj=io.BytesIO(base64.b64decode(output))) as tar:
         for each in tar:
             file = tar.extractfile(each) if each.isreg() else None
             content = file.read().decode(errors="replace") if file else each.linkname
-            mode = each.mode & ~0o400 if each.name in closed.split() else each.mode
-            new = File(each.type, mode, each.uid, content)
+            new = File(each.type, each.mode, each.uid, content)
             tree[each.name] = tree[each.linkname] if each.islnk() else new
     return tree
 
@@ -54,16 +47,14 @@ def parse(output: str) -> Tree:
 def describe(tree: Tree, top: str, *, is_exact: bool) -> set[str]:
     """Return a line for each file below `top`.
 
-    The tracer has no owners, and makes an image's files readable.
+    The tracer cannot record the owners of symlinks and FIFOs.
     """
     lines = set()
     for path, file in tree.items():
         names = sorted(name for name, other in tree.items() if other is file)
-        mode, owner = file.mode, file.owner
-        if not is_exact:
-            mode, owner = mode | 0o400 * (top == "t"), 0
+        owner = file.owner if is_exact or file.kind in (FILE, DIRECTORY) else 0
         if path.startswith(f"{top}/"):
-            lines.add(f"{path}: {file.kind!r} {mode:o} {owner} {file.content!r} {names}")
+            lines.add(f"{path}: {file.kind!r} {file.mode:o} {owner} {file.content!r} {names}")
     return lines
 
 

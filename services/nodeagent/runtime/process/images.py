@@ -18,6 +18,7 @@ from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import Reference
 from pybernetes.engine.host import recording
+from pybernetes.engine.images.layer_store import is_recorded
 from pybernetes.engine.images.store import DamagedImage, Store, StoredImage
 from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
@@ -155,7 +156,15 @@ class LocalImages:
         self.store.use(image)
         if (name := reference_of(config.image)).digest:  # it now keeps the image, as a tag does
             await in_thread(self.store.tag, image, [str(name)])
-        return image
+        if recording.is_on() or not is_recorded(self.store.layer(image.layers[0])):
+            return image
+        from pybernetes.engine.images.layers import ensure_real  # only after leaving the tracer
+
+        try:
+            return replace(image, layers=await ensure_real(self.store, image.layers, locks))
+        except (OSError, ImageError) as error:
+            text = f"cannot give the files of the image their owners: {error}"
+            raise StartError("CreateContainerError", text) from error
 
     def _hold(self, image: StoredImage, locks: ExitStack) -> bool:
         """Lock an image's layers, and check them now or soon. Raises DamagedImage."""

@@ -28,7 +28,7 @@ from pybernetes.engine.client import (
 )
 from pybernetes.engine.container import Container
 from pybernetes.engine.exec import ProcessExec
-from pybernetes.engine.host import user_namespace
+from pybernetes.engine.host import recording, user_namespace
 from pybernetes.engine.host.folders import remove
 from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.engine.logs import read_log
@@ -301,7 +301,8 @@ class ProcessRuntime(ContainerRuntime):
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                return None if self._privileged else await self._engine.restriction()
+                known = recording.cause  # its files have records until this agent restarts
+                return known if known or self._privileged else await self._engine.restriction()
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
 

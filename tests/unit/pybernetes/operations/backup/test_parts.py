@@ -14,7 +14,8 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.engine.host import trees
 from pybernetes.engine.host.trees import Data, Entry
 from pybernetes.engine.images.layers import UNPACK
-from pybernetes.operations.backup import images, parts
+from pybernetes.engine.images.pack import packed
+from pybernetes.operations.backup import parts
 
 NAMES = (b"a", b"-rf", b"two words", b"new\nline", b"\xff\xfe", b"x" * 255, "é".encode(), b"...")
 KINDS = ("file", "file", "sparse", "directory", "directory", "symlink", "hard link", "fifo")
@@ -133,7 +134,7 @@ def test_layers_survive(tmp_path: Path, seed: int) -> None:
     for name in "ab":
         (tmp_path / name).mkdir()
     fill(bytes(tmp_path / "a"), random.Random(seed), [])
-    tar = b"".join(images.as_tar(trees.read(tmp_path / "a", os.listdir(tmp_path / "a"))))
+    tar = b"".join(packed(tmp_path / "a"))
     command = (sys.executable, "-c", UNPACK, tmp_path / "b", str(1 << 40), "")
     subprocess.run(command, input=tar, check=True, capture_output=True)
     assert described(tmp_path / "b", holes=False) == described(tmp_path / "a", holes=False)
