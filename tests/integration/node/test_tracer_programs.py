@@ -1,50 +1,19 @@
 """What real programs need from the tracer, each reduced to a few calls."""
 
-import json
 import os
 import select
 import shutil
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.shim.traced import layers, tracer
+from pybernetes.linux import high_ports
 from pybernetes.linux.pids import exit_descriptor
-from tests.support.local_cluster import run
-
-DRIVER = f"""
-import ctypes, json, os, pathlib, shutil, signal, socket, struct, subprocess, sys, threading
-from {tracer.__package__} import tracer
-tracer.enter(tracer.Spec.parse(json.loads(sys.argv[1])), int(sys.argv[3]) or os.getpid())
-os.chdir("/")
-exec(sys.argv[2], globals())
-"""
-
-
-class Container:
-    """An image with the file /etc/file, and with the host's programs."""
-
-    def __init__(self, directory: Path) -> None:
-        self.file = directory / "layer/etc/file"
-        self.file.parent.mkdir(parents=True)
-        self.file.write_text("image")
-        (scratch := directory / "scratch").mkdir()
-        layers.assemble([f"{directory}/layer"], str(scratch))
-        shared = filter(os.path.exists, ("/usr", "/bin", "/lib", "/lib64"))
-        self.mounts = [{"source": x, "target": x, "read_only": True} for x in shared]
-        self._spec = {
-            "mode": "traced",
-            **{"scratch": str(scratch), "layers": [f"{directory}/layer"], "mounts": self.mounts},
-            **{"files": {}, "ports": f"{directory}/ports", "hostname": "web"},
-        }
-
-    def run(self, code: str, container_pid: int = 0) -> str:
-        """Return the output of Python code; with a PID, it runs like `kubectl exec`."""
-        return run(
-            sys.executable, "-uc", DRIVER, json.dumps(self._spec), code, str(container_pid)
-        ).strip()
+from tests.support.local_cluster import attempt
+from tests.support.traced_container import Container
 
 
 @pytest.fixture
@@ -53,14 +22,14 @@ def container(tmp_path: Path) -> Container:
 
 
 def test_a_descriptor_changes_only_the_containers_copy(container: Container) -> None:
-    before = container.file.stat()
+    before = (container.layer / "etc/code.py").stat()
     code = """
-file = os.open("/etc/file", os.O_RDONLY)
+file = os.open("/etc/code.py", os.O_RDONLY)
 os.fchmod(file, 0o600); os.utime(file, (7, 7)); os.fchmod(file, 0o700)
-found = os.stat("/etc/file"); print(oct(found.st_mode), found.st_mtime)
+found = os.stat("/etc/code.py"); print(oct(found.st_mode), found.st_mtime)
 """
     assert container.run(code) == "0o100700 7.0"
-    after = container.file.stat()
+    after = (container.layer / "etc/code.py").stat()
     assert (after.st_mode, after.st_mtime_ns) == (before.st_mode, before.st_mtime_ns)
 
 
@@ -86,7 +55,48 @@ PROGRAMS = {
         " ' --bounding-set=-all grep -E \"^(Uid|Groups|CapBnd|NoNew)\" /proc/self/status | xargs')",
         "Uid: 5 5 5 5 Groups: 7 CapBnd: 0000000000000000 NoNewPrivs: 1",
     ),
-    "chroot to /": ("print(os.chroot('/'))", "None"),
+    "chroot": (
+        "os.chroot('/etc'); os.chdir('/../'); os.symlink('/file', 'link')\n"
+        "print(os.getcwd(), open('../link').read(), os.path.exists('/etc'))",
+        "/ image False",
+    ),
+    "root and a mode of 0": (
+        "os.mkdir('/d', 0); os.close(os.open('/d/f', os.O_CREAT, 0)); open('/d/f', 'a').write('x')\n"
+        "print(open('/d/f').read(), oct(os.stat('/d/f').st_mode), os.listxattr('/d/f'))",
+        "x 0o100000 []",
+    ),
+    "a mode that an ACL sets": (
+        "os.system('cd /etc; chown 5 file; chmod 400 file; cp -p file x; echo >>x; stat -c %u:%a x')",
+        "5:400",
+    ),
+    "a reader of an image's file": (
+        "(old := open('/etc/file')).read(); os.system('echo -n more >>/etc/file'); print(old.read())",
+        "more",
+    ),
+    "links of an image's file": ("print(os.stat('/etc/code.py').st_nlink)", "1"),
+    "devices": ("print({'null', 'urandom'} - {*os.listdir('/dev')})", "set()"),
+    "audit log": ("print(attempt(socket.socket, socket.AF_NETLINK, 3, 9))", "EPROTONOSUPPORT"),
+    "execveat": ("os.execve(os.open('/bin/echo', os.O_PATH), ['echo', 'hi'], {})", "hi"),
+    "a program that becomes a directory": (
+        "os.system('cp /bin/echo t; ./t 1; rm t; mkdir t; cp /bin/echo t/t; t/t 2')",
+        "1\n2",
+    ),
+    "a deep tree": (
+        "for _ in range(30): os.mkdir('d' * 200); os.chdir('d' * 200)\n"
+        "os.chdir('/'); print(os.system('rm -r d?????*'))",
+        "0",
+    ),
+    "a deleted working directory": (
+        "os.mkdir('d'); os.chdir('d'); os.rmdir('/d'); print(attempt(os.getcwd), os.listdir())",
+        "ENOENT []",
+    ),
+    "replies to datagrams": (
+        "a, b = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in 'ab')\n"
+        "a.bind('/etc/a'); b.bind('b'); b.sendmsg([b'?'], [], 0, '/etc/a')\n"
+        "a.sendto(b'!', sender := a.recvfrom(1)[1]); b.connect('etc/a')\n"
+        "print(sender, b.recvmsg(1)[::3], b.getpeername())",
+        "b (b'!', '/etc/a') /etc/a",
+    ),
     "namespaces": ("print(os.path.exists('/proc/self/ns/net'))", "True"),
     "name of a socket": (
         "(s := socket.socket(socket.AF_UNIX)).bind('/etc/s'); print(s.getsockname())",
@@ -112,6 +122,63 @@ PROGRAMS = {
 def test_a_program_gets_the_kernels_answer(container: Container, name: str) -> None:
     code, output = PROGRAMS[name]
     assert container.run(code) == output
+
+
+def test_a_write_that_a_reader_would_miss_is_refused(container: Container) -> None:
+    code = "old = open('/etc/code.py'); print(attempt(open, old.name, 'a')); open(old.name, 'w')"
+    assert container.run(code) == "ETXTBSY"
+    refused = (container.scratch / "refused").read_text()
+    assert refused == "writing to '/etc/code.py' while the image's copy is open\n"
+
+
+def test_each_mount_of_a_volume_keeps_its_path(container: Container, tmp_path: Path) -> None:
+    (tmp_path / "volume/sub").mkdir(parents=True)
+    for target, source in {"/a": "volume", "/etc/b": "volume", "/c": "volume/sub"}.items():
+        mount = {"source": f"{tmp_path}/{source}", "target": target, "read_only": target == "/c"}
+        container.mounts.append(mount)
+    code = """
+for path in ("/a", "/etc/b", "/a/sub", "/c"):
+    os.chdir("/"); directory = os.open(path, os.O_DIRECTORY); os.fchdir(os.dup(directory))
+    made = attempt(os.makedirs, "x/y", exist_ok=True)
+    print(os.getcwd(), made, os.access("../file", os.R_OK, dir_fd=directory))
+print([x.split()[4:6] for x in open("/proc/self/mountinfo") if "/volume" in x])
+"""
+    assert container.run(code).splitlines() == [
+        *("/a None False", "/etc/b None True", "/a/sub None False", "/c None False"),
+        str([["/a", "rw"], ["/c", "ro"], ["/etc/b", "rw"]]),
+    ]
+    assert container.run("os.chdir('/c'); print(attempt(os.mkdir, 'z'))") == "EROFS"
+
+
+def test_a_port_that_the_host_has_taken_is_diverted(container: Container, tmp_path: Path) -> None:
+    container.spec |= {"ip": "127.250.1.2", "diverted_ports": f"{tmp_path}/diverted"}
+    with socket.create_server(("", 0)) as taken:
+        port = taken.getsockname()[1]
+        code = f"""
+server = socket.create_server(("", {port}))
+for host in ("127.0.0.1", "127.250.1.2"):
+    client = socket.socket(); client.connect((host, {port}))
+    print(*client.getpeername(), server.accept()[0].getsockname()[1])
+print(*server.getsockname())
+"""
+        lines = [f"127.0.0.1 {port} {port}", f"127.250.1.2 {port} {port}", f"0.0.0.0 {port}"]
+        assert container.run(code).splitlines() == lines
+    ports = high_ports.Ports(f"{tmp_path}/diverted", high_ports=False)
+    assert ports.real("127.250.1.2", port) in high_ports.SPARE_PORTS
+    assert ports.real("127.250.1.2", port, is_tcp=False) == ports.real("127.0.0.1", port) == port
+
+
+def test_a_server_for_only_ipv6_is_reached_on_localhost(container: Container) -> None:
+    if attempt(
+        sys.executable, "-c", "import socket; socket.socket(10).bind(('::1', 0))"
+    ).returncode:
+        pytest.skip("the host has no IPv6")
+    container.spec["ip"] = "127.250.1.2"
+    code = """
+server = socket.create_server(("::", 8080), family=socket.AF_INET6)
+print(socket.create_connection(("::1", 8080)).getpeername()[:2], server.getsockname()[:2])
+"""
+    assert container.run(code) == "('::1', 8080) ('::', 8080)"
 
 
 def test_a_process_has_the_name_by_which_it_was_started(container: Container) -> None:

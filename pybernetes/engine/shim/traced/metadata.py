@@ -183,7 +183,8 @@ def _change_attribute(name: Name, root: Root, thread: Thread, *, is_set: bool) -
         if not user.has(SETFCAP if key == PREFIX + CAPABILITY else SYS_ADMIN):
             return -errno.EPERM
     elif key.startswith("user."):
-        file.require(user, os.W_OK)
+        is_sticky = stat.S_ISDIR(file.info.st_mode) and file.info.st_mode & stat.S_ISVTX
+        (_owned(root, thread, file) if is_sticky else file).require(user, os.W_OK)
     file = (
         _owned(root, thread, file) if key.startswith("system.") else root.changeable(file, thread)
     )

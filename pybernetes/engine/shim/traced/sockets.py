@@ -16,7 +16,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa
+from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa, socket
 
 from pybernetes.linux.high_ports import Ports
 
@@ -35,6 +35,8 @@ ANY = (bytes(4), bytes(16), MAPPED + bytes(4))
 LOCALHOST = (b"\x7f\0\0\1", bytes(15) + b"\1", MAPPED + b"\x7f\0\0\1")
 LOCALHOST_OFFSET = 160
 """Subtracted from the second byte of the IP, which gives a range that no cluster chooses."""
+IPV6_ONLY = "-6"
+"""Ends the name of the symlink to the real port of such a server."""
 ALIAS = re.compile(rb"(/proc/\d+/fd/\d+)(/[^/]+)")
 ALIASES_MAX, REMEMBERED_MAX = 256, 4096
 LENGTH = struct.Struct("I")
@@ -84,22 +86,23 @@ class Sockets:
             address = _with_port(address, self._ports.for_listener)
         else:
             address = _with_port(address, partial(self._ports.real, is_tcp=False))
-        # An IPv6-only socket cannot have an IPv4 address. Some port will do: no client needs it.
-        unused = (LOCALHOST[1], ANY[1]) if is_moved and family == AF_INET6 else ()
-        choices = [address, *(given[:2] + bytes(6) + each + given[24:] for each in unused)]
+        if thread.attempt:  # an IPv6-only socket cannot have an IPv4 address, only another port
+            address = given[:2] + _free_ipv6_address() + given[24:]
 
         def record(result: int) -> int | None:
-            if -result in (errno.EINVAL, errno.EADDRNOTAVAIL) and thread.attempt < len(unused):
+            is_refused = family == AF_INET6 and -result in (errno.EINVAL, errno.EADDRNOTAVAIL)
+            if is_moved and is_refused and not thread.attempt:
                 return None
             if result == 0:
                 self._remember(thread, b"", given)
-            if result == 0 and is_moved and not thread.attempt:
+            if result == 0 and is_moved:
                 os.makedirs(self._directory, exist_ok=True)
-                os.symlink(_host(address), new := f"{self._directory}/new-{os.getpid()}")
-                os.rename(new, f"{self._directory}/{port}")
+                new = f"{self._directory}/new-{os.getpid()}"
+                os.symlink(_host(address) or f"{_port(address)}", new)
+                os.rename(new, f"{self._directory}/{port}{IPV6_ONLY * thread.attempt}")
             return result
 
-        return None if address == given else Rewrite({1: choices[thread.attempt]}, record)
+        return None if address == given else Rewrite({1: address}, record)
 
     def _send(self, index: int, thread: Thread) -> Action:
         if not thread.arguments[index]:
@@ -129,9 +132,10 @@ class Sockets:
         if _family(address := given) == AF_UNIX:
             return self._unix(thread, given, is_new=False)
         if self._is_for_container(given):
-            with suppress(FileNotFoundError):
-                ip = os.readlink(f"{self._directory}/{_port(given)}")
-                address = _with_ip(given, inet_aton(ip))
+            if os.path.islink(link := f"{self._directory}/{_port(given)}"):
+                address = _with_ip(given, inet_aton(os.readlink(link)))
+            elif not _host(given) and os.path.islink(link + IPV6_ONLY):
+                address = given[:2] + int(os.readlink(link + IPV6_ONLY)).to_bytes(2) + given[4:]
         moved = _with_port(address, self._ports.real)
         if moved != address and not _is_tcp(thread):
             moved = _with_port(address, partial(self._ports.real, is_tcp=False))
@@ -218,13 +222,21 @@ class Sockets:
         return address[:2] + alias + b"\0"
 
 
+def _free_ipv6_address() -> bytes:
+    """Return a port, flow label and IP. A host without ::1 has no other clients either."""
+    with socket(AF_INET6) as probe, suppress(OSError):
+        probe.bind(("::1", 0))
+        return int(probe.getsockname()[1]).to_bytes(2) + bytes(4) + LOCALHOST[1]
+    return bytes(6) + ANY[1]
+
+
 def _inode(thread: Thread) -> int:
     return descriptor(thread, as_int(thread.arguments[0])).info.st_ino
 
 
 def _is_tcp(thread: Thread) -> bool:
-    socket = descriptor(thread, as_int(thread.arguments[0]))
-    return socket.attribute("system.sockprotoname").startswith(b"TCP")
+    file = descriptor(thread, as_int(thread.arguments[0]))
+    return file.attribute("system.sockprotoname").startswith(b"TCP")
 
 
 def _messages(thread: Thread, *, is_batch: bool) -> list[tuple[int, ...]]:
