@@ -1,4 +1,4 @@
-"""Runs Python code under the tracer, without a cluster. Even for root, it has no real privileges."""
+"""Runs Python code under the tracer, without a cluster. Even root has no real privileges."""
 
 import json
 import os

@@ -61,16 +61,19 @@ PROGRAMS = {
         "/ image False",
     ),
     "root and a mode of 0": (
-        "os.mkdir('/d', 0); os.close(os.open('/d/f', os.O_CREAT, 0)); open('/d/f', 'a').write('x')\n"
+        "os.mkdir('/d', 0); os.close(os.open('/d/f', os.O_CREAT, 0))\n"
+        "open('/d/f', 'a').write('x')\n"
         "print(open('/d/f').read(), oct(os.stat('/d/f').st_mode), os.listxattr('/d/f'))",
         "x 0o100000 []",
     ),
     "a mode that an ACL sets": (
-        "os.system('cd /etc; chown 5 file; chmod 400 file; cp -p file x; echo >>x; stat -c %u:%a x')",
+        "os.system('cd /etc; chown 5 file; chmod 400 file; cp -p file x; echo >>x')\n"
+        "os.system('stat -c %u:%a /etc/x')",
         "5:400",
     ),
     "a reader of an image's file": (
-        "(old := open('/etc/file')).read(); os.system('echo -n more >>/etc/file'); print(old.read())",
+        "(old := open('/etc/file')).read(); os.system('echo -n more >>/etc/file')\n"
+        "print(old.read())",
         "more",
     ),
     "links of an image's file": ("print(os.stat('/etc/code.py').st_nlink)", "1"),
@@ -89,6 +92,28 @@ PROGRAMS = {
     "a deleted working directory": (
         "os.mkdir('d'); os.chdir('d'); os.rmdir('/d'); print(attempt(os.getcwd), os.listdir())",
         "ENOENT []",
+    ),
+    "a deleted program that runs itself": (
+        "os.system('cp /bin/sh x; ./x -c \"rm x; exec /proc/self/exe -c pwd\"')",
+        "/",
+    ),
+    "a descriptor of a replaced file": (
+        "old = open('/etc/code.py'); os.rename('/etc/file', old.name)\n"
+        "print(attempt(os.chmod, old.fileno(), 0), oct(os.stat(old.name).st_mode & 0o600))",
+        "ESTALE 0o600",
+    ),
+    "credentials in a message": (
+        "os.setgid(6); os.setuid(5); a, b = socket.socketpair(); b.setsockopt(1, 16, 1)\n"
+        "a.sendmsg([b'x'], [(1, 2, struct.pack('iII', os.getpid(), 5, 6))])\n"
+        "print(struct.unpack('4xII', b.recvmsg(1, 32)[1][0][2]))",
+        "(5, 6)",
+    ),
+    "a parent that is killed while it forks": (
+        "for _ in range(30):\n"
+        "    loop = subprocess.Popen(['sh', '-c', 'while :; do (echo); done'], stdout=-1)\n"
+        "    loop.stdout.read(3); loop.kill(); loop.communicate()\n"
+        "print(open('/proc/sys/kernel/hostname').read())",
+        "web",
     ),
     "replies to datagrams": (
         "a, b = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in 'ab')\n"
@@ -125,8 +150,12 @@ def test_a_program_gets_the_kernels_answer(container: Container, name: str) -> N
 
 
 def test_a_write_that_a_reader_would_miss_is_refused(container: Container) -> None:
-    code = "old = open('/etc/code.py'); print(attempt(open, old.name, 'a')); open(old.name, 'w')"
-    assert container.run(code) == "ETXTBSY"
+    code = """
+old = open("/etc/code.py")
+print(attempt(open, old.name, "a"), os.utime(old.name), attempt(open, old.name, "a"))
+old.close(); open(old.name, "a")
+"""
+    assert container.run(code) == "ETXTBSY None ETXTBSY"
     refused = (container.scratch / "refused").read_text()
     assert refused == "writing to '/etc/code.py' while the image's copy is open\n"
 
@@ -176,7 +205,8 @@ def test_a_server_for_only_ipv6_is_reached_on_localhost(container: Container) ->
     container.spec["ip"] = "127.250.1.2"
     code = """
 server = socket.create_server(("::", 8080), family=socket.AF_INET6)
-print(socket.create_connection(("::1", 8080)).getpeername()[:2], server.getsockname()[:2])
+(client := socket.socket(socket.AF_INET6)).connect(("::1", 8080))
+print(client.getpeername()[:2], server.getsockname()[:2])
 """
     assert container.run(code) == "('::1', 8080) ('::', 8080)"
 

@@ -14,8 +14,9 @@ START = """
 rng = random.Random(SEED)
 KEPT = 0x800401FF  # CHOWN to SETPCAP, SYS_CHROOT and SETFCAP
 def checked(result): return errno.errorcode[ctypes.get_errno()] if result < 0 else result
-def prctl(*arguments): return checked(libc.prctl(*map(ctypes.c_ulong, (*arguments, 0, 0, 0, 0)[:5])))
-def capset(*sets): return checked(libc.capset(struct.pack("Ii", 0x20080522, 0), struct.pack("3I12x", *sets)))
+def prctl(*words): return checked(libc.prctl(*map(ctypes.c_ulong, (*words, 0, 0, 0)[:5])))
+HEADER = struct.pack("Ii", 0x20080522, 0)
+def capset(*sets): return checked(libc.capset(HEADER, struct.pack("3I12x", *sets)))
 def in_child(act):
     if pid := os.fork(): return os.waitpid(pid, 0)
     try: act()
@@ -35,7 +36,8 @@ def opened(path):
 def by_descriptor(path):
     return attempt(os.chmod, file := os.open(path, 0), mode()), os.chown(file, owner(), owner())
 def attribute(path):
-    return attempt(os.setxattr, path, "user.x", b"y"), os.listxattr(path), os.getxattr(path, "user.x")
+    result = attempt(os.setxattr, path, "user.x", b"y")
+    return result, "user.x" in os.listxattr(path), os.getxattr(path, "user.x")
 CALLS = [opened, opened, by_descriptor, attribute, show, os.unlink, os.rmdir, os.utime, os.chdir,
     lambda x: os.mkdir(x, mode()), lambda x: os.mkdir(x, 0o777), lambda x: sorted(os.listdir(x)),
     lambda x: os.chmod(x, mode()), lambda x: os.chown(x, owner(), owner()),
@@ -52,8 +54,8 @@ for number in range(150):
 CREDENTIALS = """
 def ids(count): return rng.choices([-1, 0, 0, 1, 2], k=count)
 def bits(): return rng.choice([0, KEPT, KEPT, KEPT & ~0x80, 0x101])
-for name, owner, mode in (("plain", 0, 0o755), ("root", 0, 0o4755), ("user", 2, 0o6755), ("raw", 0, 0o755)):
-    shutil.copy("/bin/grep", name); os.chown(name, owner, owner); os.chmod(name, mode)
+for name, owner, mode in (("plain", 0, 0), ("root", 0, 0o4000), ("user", 2, 0o6000), ("raw", 0, 0)):
+    shutil.copy("/bin/grep", name); os.chown(name, owner, owner); os.chmod(name, mode | 0o755)
 os.setxattr("raw", "security.capability", struct.pack("5I", 0x2000001, 1, 0x100, 0, 0))
 CALLS = [lambda: os.setuid(rng.randrange(3)), lambda: os.setgid(rng.randrange(3)),
     lambda: os.setreuid(*ids(2)), lambda: os.setresuid(*ids(3)), lambda: os.setregid(*ids(2)),
@@ -64,7 +66,7 @@ CALLS = [lambda: os.setuid(rng.randrange(3)), lambda: os.setgid(rng.randrange(3)
 def step():
     for call in rng.choices(CALLS, k=5):
         print(CALLS.index(call), attempt(call), os.getresuid(), os.getresgid(), os.getgroups())
-        libc.capget(struct.pack("Ii", 0x20080522, 0), sets := ctypes.create_string_buffer(24))
+        libc.capget(HEADER, sets := ctypes.create_string_buffer(24))
         print(sets.raw.hex())
     program, fields = rng.choice(sorted(os.listdir())), "^(Uid|Gid|Groups|Cap|NoNewPrivs)"
     print(program, attempt(os.execv, program, [program, "-E", fields, "/proc/self/status"]))

@@ -21,7 +21,7 @@ UNCHANGED = ID_MASK = 0xFFFFFFFF
 ID_BYTES, GROUPS_MAX = 4, 65536
 NAME_BYTES = 65
 """The size of each field of struct utsname; the second is the hostname."""
-CREDENTIALS = struct.Struct("iII")
+SENDER = struct.Struct("iII")
 CAPABILITY_HEADER = struct.Struct("Ii")
 WORDS_BY_VERSION = {0x19980330: 3, 0x20071026: 6, 0x20080522: 6}
 """The low words of the effective, permitted and inheritable sets come before their high words."""
@@ -161,16 +161,18 @@ def _prctl(thread: Thread) -> Action:
     return 0
 
 
-def _peer_credentials(thread: Thread) -> Action:
-    """Report the user of a socket's peer; that of another tracer is shown as the caller's."""
+def show_sender(thread: Thread, address: int) -> None:
+    """Put the user into a socket peer's struct ucred; that of another tracer is the caller's."""
+    pid, uid, _ = SENDER.unpack(thread.read(address, SENDER.size))
+    if uid == OWN_UID:
+        peer = thread.all.get(pid, thread).credentials
+        thread.write(address, SENDER.pack(pid, peer.uids.effective, peer.gids.effective))
 
+
+def _peer_credentials(thread: Thread) -> Action:
     def show_user(result: int) -> int:
         if result == 0:
-            pid, uid, _ = CREDENTIALS.unpack(thread.read(thread.arguments[3], CREDENTIALS.size))
-            if uid == OWN_UID:
-                peer = thread.all.get(pid, thread).credentials
-                shown = CREDENTIALS.pack(pid, peer.uids.effective, peer.gids.effective)
-                thread.write(thread.arguments[3], shown)
+            show_sender(thread, thread.arguments[3])
         return result
 
     return Rewrite({}, show_user) if as_int(thread.arguments[1]) == SOL_SOCKET else None
@@ -181,12 +183,12 @@ def _audit_socket(thread: Thread) -> Action:
     return -errno.EPROTONOSUPPORT if as_int(thread.arguments[0]) == AF_NETLINK else None
 
 
-def uname(hostname: bytes, thread: Thread) -> Action:
+def uname(root: Root, thread: Thread) -> Action:
     """Report the container's hostname."""
 
     def rename(result: int) -> int:
         if result == 0:
-            thread.write(thread.arguments[0] + NAME_BYTES, hostname.ljust(NAME_BYTES, b"\0"))
+            thread.write(thread.arguments[0] + NAME_BYTES, root.hostname.ljust(NAME_BYTES, b"\0"))
         return result
 
     return Rewrite({}, rename)

@@ -37,8 +37,8 @@ geteuid 175 getgid 176 getegid 177 socket 198 bind 200 connect 203 getsockname 2
 sendto 206 recvfrom 207 getsockopt 209 sendmsg 211 recvmsg 212 clone 220 execve 221 mmap 222
 recvmmsg 243 name_to_handle_at 264 sendmmsg 269 renameat2 276 execveat 281 statx 291
 """
-COMMON = "io_uring_setup 425 clone3 435 openat2 437 faccessat2 439 fchmodat2 452"
-MISSING = ("clone3", "io_uring_setup", "name_to_handle_at", "openat2")
+COMMON = "io_uring_setup 425 open_tree 428 clone3 435 openat2 437 faccessat2 439 fchmodat2 452"
+MISSING = ("clone3", "io_uring_setup", "name_to_handle_at", "open_tree", "openat2")
 """Calls that fail as on an older kernel, for which programs have a fallback. So do newer ones."""
 LOAD, IF_EQUAL, IF_GREATER, RETURN = 0x20, 0x15, 0x25, 0x06
 ALLOW, TRACE, FAIL = 0x7FFF0000, 0x7FF00000, 0x00050000 | errno.ENOSYS

@@ -23,6 +23,9 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import Record
 from pybernetes.primitives.cached import cached_property
 
+from .thread import failure
+
+DELETED = b" (deleted)"
 WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"
 CANNOT_LINK = (errno.EXDEV, errno.EMLINK, errno.EPERM)
 CODE = re.compile(
@@ -93,6 +96,8 @@ class SharedFiles:
 
     def __init__(self, scratch: bytes) -> None:
         self._list = scratch + b"/shared"
+        self._copies: dict[int, bool] = {}
+        """Whether a layer's file was open when it was copied, by the inode of the copy."""
 
     @cached_property
     def _ids(self) -> tuple[int, Sequence[int]]:
@@ -108,31 +113,44 @@ class SharedFiles:
             return 0
         return bisect_right(inodes, info.st_ino) - bisect_left(inodes, info.st_ino)
 
-    def readers(self, path: bytes) -> set[int]:
-        """Return the processes that have one open by this path of the host."""
-        with open(path, "rb") as file, suppress(OSError):
-            fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGCHLD)  # which the tracer ignores
-            fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)  # fails if any process has it open
+    def readers(self, path: bytes, info: os.stat_result) -> set[int]:
+        """Return the processes that have opened a layer's file by this path of the host."""
+        is_shared = info.st_nlink > 1 and self.names(info)
+        if not (_is_open(path) if is_shared else self._copies.get(info.st_ino)):
             return set()
-        readers = set()
+        readers, shown = set(), path if is_shared else path + DELETED
         for pid in filter(bytes.isdigit, os.listdir(b"/proc")):
             with suppress(OSError):  # it has exited, or is another user's
                 for name in os.listdir(links := b"/proc/%s/fd/" % pid):
                     with suppress(FileNotFoundError):
-                        readers |= {int(pid)} if os.readlink(links + name) == path else set()
+                        readers |= {int(pid)} if os.readlink(links + name) == shown else set()
         return readers
 
     def copy_up(self, path: bytes) -> bytes:
         """Replace one by a copy, and return its path. Raises OSError."""
-        path, partial = os.path.realpath(path).removesuffix(b" (deleted)"), self._list + b".partial"
+        named, partial = os.path.realpath(path), self._list + b".partial"
+        path = named.removesuffix(DELETED)
         with open(self._list) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # each command that enters has a tracer of its own
-            if self.names(os.lstat(path)):
-                parent = os.stat(directory := os.path.dirname(path))
+            info = os.lstat(path)
+            if path != named and info.st_ino not in self._copies:  # another file has replaced it
+                raise failure(errno.ESTALE)
+            if self.names(info):
+                parent, is_open = os.stat(directory := os.path.dirname(path)), _is_open(path)
                 shutil.copy2(path, partial)
+                self._copies[os.stat(partial).st_ino] = is_open
                 os.rename(partial, path)
                 os.utime(directory, ns=(parent.st_atime_ns, parent.st_mtime_ns))
         return path
+
+
+def _is_open(path: bytes) -> bool:
+    """Return whether any process may have a file open."""
+    with open(path, "rb") as file, suppress(OSError):
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGCHLD)  # which the tracer ignores
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        return False
+    return True
 
 
 def _visible(sources: Sequence[str]) -> dict[str, list[os.DirEntry[str]]]:

@@ -14,7 +14,8 @@ from pybernetes.linux.mounting import AT_FDCWD
 
 from . import proc
 from .files import File, claim
-from .root import DELETED, Root
+from .layers import DELETED
+from .root import Root
 from .thread import Action, Rewrite, Thread, Value, as_int, failure
 
 AT_SYMLINK_NOFOLLOW, AT_SYMLINK_FOLLOW, AT_EMPTY_PATH = 0x100, 0x400, 0x1000
@@ -142,7 +143,8 @@ def _rename(old: Name, new: Name, root: Root, thread: Thread) -> Action:
     _require_removable(root, thread, source)
     is_directory = stat.S_ISDIR(source.info.st_mode)
     (_require_removable if target.found else require_new)(root, thread, target)
-    if is_directory and directories[0] != directories[1]:  # its `..` changes
+    is_possible = not target.found or stat.S_ISDIR(target.info.st_mode)
+    if is_directory and is_possible and directories[0] != directories[1]:  # its `..` changes
         source.require(thread.credentials, os.W_OK)
     return Rewrite({**arguments, **more})
 
@@ -157,8 +159,7 @@ def _written(
     root: Root, thread: Thread, file: File, name: Name, *, is_replaced: bool = False
 ) -> dict[int, Value]:
     """Like `_changed`, for its content. Readers of a layer's file would never see that."""
-    readers = root.shared.readers(file.host) if root.is_shared(file) else set()
-    if readers - ({thread.pid} if is_replaced else set()):
+    if root.shared.readers(file.host, file.info) - ({thread.pid} if is_replaced else set()):
         what = f"writing to {os.fsdecode(file.path)!r} while the image's copy is open"
         raise root.refusal(what, errno.ETXTBSY)
     return _changed(root, thread, file, name) if stat.S_ISREG(file.info.st_mode) else {}
@@ -180,6 +181,8 @@ def _open(name: Name, root: Root, thread: Thread, flags: int | None = None) -> A
         directory = require_new(root, thread, file)
     elif not file.found:
         return -errno.ENOENT
+    elif flags & os.O_DIRECTORY and not stat.S_ISDIR(file.info.st_mode):
+        return -errno.ENOTDIR
     elif flags & os.O_TMPFILE == os.O_TMPFILE:
         (directory := root.changeable(file, thread)).require(user, os.W_OK | os.X_OK)
     elif file.path.startswith(b"/proc/") and (text := proc.substitute(root, thread, file.path)):
@@ -236,11 +239,12 @@ def _chroot(root: Root, thread: Thread) -> Action:
 
 
 def _watch(root: Root, thread: Thread) -> Action:
-    """Handle inotify_add_watch."""
+    """Handle inotify_add_watch. A layer's file would never change."""
     follow = not thread.arguments[2] & IN_DONT_FOLLOW
     file, arguments = find(root, thread, Name(1), follow=follow)
     file.require(thread.credentials, os.R_OK)
-    return Rewrite(arguments)
+    is_copied = root.is_shared(file) and not root.is_read_only(file.path)
+    return Rewrite(arguments | _changed(root, thread, file, Name(1)) if is_copied else arguments)
 
 
 def _statfs(root: Root, thread: Thread) -> Action:

@@ -12,6 +12,8 @@ SUBSTITUTED = re.compile(rb"/proc/(?:\d+/task/)?(\d+)/(status|mountinfo|mounts|l
 
 def substitute(root: Root, thread: Thread, path: bytes) -> bytes:
     """Return the content of such a file; empty for any other."""
+    if path == b"/proc/sys/kernel/hostname":
+        return root.hostname + b"\n"
     found = SUBSTITUTED.fullmatch(path)
     if not (found and (process := thread.all.get(int(found[1])))):
         return b""

@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 
 from pybernetes.linux.mounting import AT_FDCWD
-from pybernetes.linux.ownership_records import PREFIX
+from pybernetes.linux.ownership_records import PREFIX, Record
 
 from .files import File
 from .kernel import CPU
@@ -38,10 +38,15 @@ OFFSET_AT, SIZE_AT, PT_INTERP = 8, 32, 3
 
 def _execute(name: Name, root: Root, thread: Thread) -> Action:
     """Return the execve that starts the program with the container's interpreters."""
+    given = first = thread.read_path(thread.arguments[name.path])
+    if given == b"/proc/self/exe":  # it needs no changes, and may have been deleted
+        thread.after_exec = (
+            thread.credentials.after_exec(Record(0, 0, 0), b"") or thread.credentials
+        )
+        return None
     file, _ = find(root, thread, name)
     if stat.S_ISLNK(file.info.st_mode):
         raise failure(errno.ELOOP)
-    given = first = thread.read_path(thread.arguments[name.path])
     directory = AT_FDCWD if name.directory is None else as_int(thread.arguments[name.directory])
     if directory != AT_FDCWD and not given.startswith(b"/"):
         given = (b"/dev/fd/%d/%s" % (directory, given)).rstrip(b"/")

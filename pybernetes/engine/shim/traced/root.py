@@ -16,7 +16,7 @@ from pybernetes.linux.ownership_records import Record, can_have_record
 
 from ...spec import Spec
 from .files import File
-from .layers import SharedFiles, link
+from .layers import DELETED, SharedFiles, link
 from .thread import PATH_BYTES_MAX, Thread, failure
 
 DEVICES = b"fd full mqueue null ptmx pts random stderr stdin stdout tty urandom zero"
@@ -25,7 +25,6 @@ SHARED = (b"/proc", b"/sys", *(b"/dev/" + each for each in DEVICES.split()))
 LINKS_MAX, NAME_BYTES_MAX, REFUSALS_MAX = 40, 256, 20
 PROCESS_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(fd/\d+|ns/\w+))")
 """A link whose target is a path of the host."""
-DELETED = b" (deleted)"
 
 
 class Root:
@@ -36,7 +35,7 @@ class Root:
         self.programs = scratch + b"/programs"
         """The directory with the copies that `programs.py` makes."""
         self.shared = SharedFiles(scratch)
-        self.container_pid = container_pid
+        self.container_pid, self.hostname = container_pid, spec.hostname.encode()
         self.mounts: dict[bytes, bytes] = {}
         """The host's path of each mount point."""
         self.overlapping: set[bytes] = set()
@@ -204,9 +203,9 @@ class Root:
             resolved = parent if not target.startswith(b"/") else b"" if process_link else top
             host, found = self.on_host(resolved), None
             names += target.split(b"/")[::-1]
-        if found is None:
-            return File(resolved, host, os.stat(host), bool(PROCESS_LINK.fullmatch(resolved)))
-        return File(resolved, host, found)
+        found = found or os.stat(host)
+        is_link = S_ISDIR(found.st_mode) and PROCESS_LINK.fullmatch(resolved)  # from `path_of`
+        return File(resolved, host, found, bool(is_link))
 
     def _process(self, name: bytes, thread: Thread) -> bytes:
         if name == b"thread-self":

@@ -17,10 +17,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa, socket
+from typing import NamedTuple
 
 from pybernetes.linux.high_ports import Ports
 
 from ...spec import Spec
+from .files import OWN_UID
+from .ids import SENDER, show_sender
 from .kernel import CPU
 from .paths import descriptor, require_new
 from .root import Root
@@ -41,8 +44,22 @@ ALIAS = re.compile(rb"(/proc/\d+/fd/\d+)(/[^/]+)")
 ALIASES_MAX, REMEMBERED_MAX = 256, 4096
 LENGTH = struct.Struct("I")
 MESSAGE = struct.Struct("qI4x5q")
-"""struct msghdr, which begins with the address and its length."""
-LENGTH_AT, BATCHED_BYTES, BATCH_MAX = 8, 64, 1024
+LENGTH_AT, BATCHED_BYTES, BATCH_MAX, CONTROL_BYTES_MAX = 8, 64, 1024, 1 << 17
+CREDENTIALS = re.compile(rb"(\x1c\0{7}\x01\0{3}\x02\0{3}.{4}).{8}", re.DOTALL)
+"""A control message of the type SCM_CREDENTIALS, which ends with a PID, a UID and a GID."""
+
+
+class Message(NamedTuple):
+    """struct msghdr."""
+
+    place: int
+    size: int
+    """These two describe the address."""
+    vector: int
+    vector_size: int
+    control: int
+    control_size: int
+    flags: int
 
 
 class Sockets:
@@ -82,16 +99,16 @@ class Sockets:
             return _with_address(1, given, self._unix(thread, given, is_new=True))
         if is_moved := self._is_for_container(given):
             address = _with_ip(given, self._ip if given[HOSTS[family]] in ANY else self._localhost)
-        if _is_tcp(thread):
-            address = _with_port(address, self._ports.for_listener)
-        else:
-            address = _with_port(address, partial(self._ports.real, is_tcp=False))
+        suffix = _suffix(thread)
+        real = partial(self._ports.real, is_tcp=False) if suffix else self._ports.for_listener
+        address = _with_port(address, real)
         if thread.attempt:  # an IPv6-only socket cannot have an IPv4 address, only another port
             address = given[:2] + _free_ipv6_address() + given[24:]
 
         def record(result: int) -> int | None:
-            is_refused = family == AF_INET6 and -result in (errno.EINVAL, errno.EADDRNOTAVAIL)
-            if is_moved and is_refused and not thread.attempt:
+            is_second = -result == errno.EADDRINUSE and given[8:24] == LOCALHOST[1]
+            is_refused = is_second or -result in (errno.EINVAL, errno.EADDRNOTAVAIL)
+            if is_moved and family == AF_INET6 and is_refused and not thread.attempt:
                 return None
             if result == 0:
                 self._remember(thread, b"", given)
@@ -99,7 +116,7 @@ class Sockets:
                 os.makedirs(self._directory, exist_ok=True)
                 new = f"{self._directory}/new-{os.getpid()}"
                 os.symlink(_host(address) or f"{_port(address)}", new)
-                os.rename(new, f"{self._directory}/{port}{IPV6_ONLY * thread.attempt}")
+                os.rename(new, f"{self._directory}/{port}{suffix}{IPV6_ONLY * thread.attempt}")
             return result
 
         return None if address == given else Rewrite({1: address}, record)
@@ -113,9 +130,11 @@ class Sockets:
     def _send_messages(self, thread: Thread, *, is_batch: bool) -> Action:
         """Of a batch with addresses, send only the first; the program then sends the others."""
         messages = _messages(thread, is_batch=is_batch)
-        if not any(place and size for place, size, *_ in messages):
+        if not any((x.place and x.size) or x.control_size for x in messages):
             return None
-        place, size, *rest = messages[0]
+        place, size, *vector, control_at, control_size, _ = messages[0]
+        control = thread.read(control_at, min(control_size, CONTROL_BYTES_MAX))
+        real = CREDENTIALS.sub(lambda x: x[1] + struct.pack("II", OWN_UID, os.getegid()), control)
         address = self._destination(thread, _read(thread, place, size)) if place and size else b""
 
         def count(result: int) -> int:
@@ -123,7 +142,14 @@ class Sockets:
                 thread.write(thread.arguments[1] + MESSAGE.size, LENGTH.pack(result))
             return min(result, 1)
 
-        message, flags = (address or 0, len(address), *rest), thread.arguments[2 + is_batch]
+        message = (
+            address or 0,
+            len(address),
+            *vector,
+            real if real != control else control_at,
+            control_size,
+        )
+        flags = thread.arguments[2 + is_batch]
         return Rewrite(
             {1: [*message], 2: flags}, count if is_batch else None, CPU.numbers["sendmsg"]
         )
@@ -131,14 +157,13 @@ class Sockets:
     def _destination(self, thread: Thread, given: bytes) -> bytes:
         if _family(address := given) == AF_UNIX:
             return self._unix(thread, given, is_new=False)
+        suffix = _suffix(thread) if _family(given) in HOSTS else ""
         if self._is_for_container(given):
-            if os.path.islink(link := f"{self._directory}/{_port(given)}"):
+            if os.path.islink(link := f"{self._directory}/{_port(given)}{suffix}"):
                 address = _with_ip(given, inet_aton(os.readlink(link)))
             elif not _host(given) and os.path.islink(link + IPV6_ONLY):
                 address = given[:2] + int(os.readlink(link + IPV6_ONLY)).to_bytes(2) + given[4:]
-        moved = _with_port(address, self._ports.real)
-        if moved != address and not _is_tcp(thread):
-            moved = _with_port(address, partial(self._ports.real, is_tcp=False))
+        moved = _with_port(address, partial(self._ports.real, is_tcp=not suffix))
         if address != given:
             self._remember(thread, _key(moved), given)
         return moved
@@ -160,13 +185,18 @@ class Sockets:
         messages = _messages(thread, is_batch=is_batch)
 
         def show(result: int) -> int:
-            for index, (place, room, *_) in enumerate(messages[: result if is_batch else 1]):
-                if place and result >= 0:
-                    length_at = thread.arguments[1] + index * BATCHED_BYTES + LENGTH_AT
-                    self._show(thread, place, length_at, room)
+            count = 0 if result < 0 else result if is_batch else 1
+            for index, each in enumerate(messages[:count]):
+                start = thread.arguments[1] + index * BATCHED_BYTES
+                if each.place:
+                    self._show(thread, each.place, start + LENGTH_AT, each.size)
+                if each.control_size:
+                    size = Message(*MESSAGE.unpack(thread.read(start, MESSAGE.size))).control_size
+                    if found := CREDENTIALS.search(thread.read(each.control, size)):
+                        show_sender(thread, each.control + found.end() - SENDER.size)
             return result
 
-        return Rewrite({}, show) if any(each[0] for each in messages) else None
+        return Rewrite({}, show) if any(x.place or x.control_size for x in messages) else None
 
     def _show(
         self, thread: Thread, place: int, length_at: int, room: int, *, is_own: bool = False
@@ -234,15 +264,16 @@ def _inode(thread: Thread) -> int:
     return descriptor(thread, as_int(thread.arguments[0])).info.st_ino
 
 
-def _is_tcp(thread: Thread) -> bool:
-    file = descriptor(thread, as_int(thread.arguments[0]))
-    return file.attribute("system.sockprotoname").startswith(b"TCP")
+def _suffix(thread: Thread) -> str:
+    """Return what follows the port in the name of a symlink, which is nothing for TCP."""
+    protocol = descriptor(thread, as_int(thread.arguments[0])).attribute("system.sockprotoname")
+    return "-udp" if protocol.startswith(b"UDP") else ""
 
 
-def _messages(thread: Thread, *, is_batch: bool) -> list[tuple[int, ...]]:
+def _messages(thread: Thread, *, is_batch: bool) -> list[Message]:
     count = min(thread.arguments[2] & 0xFFFFFFFF, BATCH_MAX) if is_batch else 1
     data = thread.read(thread.arguments[1], count * BATCHED_BYTES if is_batch else MESSAGE.size)
-    return [MESSAGE.unpack_from(data, index * BATCHED_BYTES) for index in range(count)]
+    return [Message(*MESSAGE.unpack_from(data, index * BATCHED_BYTES)) for index in range(count)]
 
 
 def _read(thread: Thread, place: int, size: int) -> bytes:

@@ -63,12 +63,11 @@ def enter(spec: Spec, container_pid: int) -> None:
     """
     root = Root(spec, container_pid)
     with_root = {**paths.HANDLERS, **metadata.HANDLERS, **programs.HANDLERS}
-    with_root |= {"kill": ids.kill, "ptrace": ids.ptrace}
+    with_root |= {"kill": ids.kill, "ptrace": ids.ptrace, "uname": ids.uname}
     handlers: dict[str, Callable[[Thread], Action]] = {
         **{name: partial(handler, root) for name, handler in with_root.items()},
         **ids.HANDLERS,
         **Sockets(root, spec).handlers(),
-        "uname": partial(ids.uname, spec.hostname.encode()),
     }
     # The tracer and its tracees may inspect each other only with the same capabilities.
     capabilities.keep_now(spec.capabilities or ())
@@ -148,6 +147,8 @@ class Tracer:
         self._threads = Thread(first).all
         self._unknown: set[int] = set()
         """New threads that stopped before their parent reported them."""
+        self._killed: Thread | None = None
+        """The latest thread that a signal has ended, perhaps before it reported its child."""
         self._change = Event.FIRST_CHANGE
         """What changing a call leads to on this kernel."""
 
@@ -161,8 +162,11 @@ class Tracer:
                     code = os.waitstatus_to_exitcode(status)
                     return code if code >= 0 else 128 - code
                 self._forget(tid)
+                self._killed = thread if thread and os.WIFSIGNALED(status) else self._killed
+                self._adopt_orphans()
             elif thread is None:
                 self._unknown.add(tid)
+                self._adopt_orphans()
             else:
                 with suppress(ProcessLookupError):  # it was killed; its exit follows
                     self._on_stop(thread, os.WSTOPSIG(status), status >> 16)
@@ -173,6 +177,21 @@ class Tracer:
             thread.release()
             if thread.scratch[1]:
                 thread.unused_scratch.append(thread.scratch)
+
+    def _adopt_orphans(self) -> None:
+        if self._killed is None:
+            return
+        for tid in [*self._unknown]:
+            with (
+                suppress(FileNotFoundError, ProcessLookupError),
+                open(f"/proc/{tid}/status", "rb") as file,
+            ):
+                if (
+                    b"\nTgid:\t%d\n" % tid in (text := file.read())
+                    and b"\nPPid:\t%d\n" % os.getpid() in text
+                ):
+                    self._unknown.remove(Thread(tid, self._killed).tid)
+                    ptrace(CONT, tid)
 
     def _on_stop(self, thread: Thread, number: int, event: int) -> None:
         if event == STOP and number != signal.SIGTRAP:  # by SIGSTOP, until SIGCONT
