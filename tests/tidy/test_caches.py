@@ -14,6 +14,7 @@ FIXED_KEYS = {
     "pybernetes/console/static_files.py": "our own files",
     "pybernetes/diagnosis/core/gateway_objects.py": "the Gateway API's resources",
     "pybernetes/primitives/memo.py": "it weighs the entries",
+    "pybernetes/engine/shim/traced/thread.py": "32 descriptors",
     "pybernetes/machinery/names.py": "our own patterns",
     "pybernetes/operations/in_docker/agent.py": "one entry",
     "pybernetes/schema/": "built-in types and their fields",

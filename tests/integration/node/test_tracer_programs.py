@@ -115,6 +115,7 @@ PROGRAMS = {
         "print(open('/proc/sys/kernel/hostname').read())",
         "web",
     ),
+    "the end of the ancestors": ("print(open('/proc/1/stat').read().split(') ')[1][2])", "0"),
     "replies to datagrams": (
         "a, b = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in 'ab')\n"
         "a.bind('/etc/a'); b.bind('b'); b.sendmsg([b'?'], [], 0, '/etc/a')\n"

@@ -176,7 +176,7 @@ class Root:
                 host, found = self.on_host(resolved), None
                 continue
             if resolved == b"/proc" and (names or follow):
-                name = self._process(name, thread)
+                name = self._process(name, names, thread)
             parent, resolved = resolved, resolved + b"/" + name
             host = mounts.get(resolved, host.rstrip(b"/") + b"/" + name) or b"/"
             try:
@@ -207,7 +207,9 @@ class Root:
         is_link = S_ISDIR(found.st_mode) and PROCESS_LINK.fullmatch(resolved)  # from `path_of`
         return File(resolved, host, found, bool(is_link))
 
-    def _process(self, name: bytes, thread: Thread) -> bytes:
+    def _process(self, name: bytes, rest: list[bytes], thread: Thread) -> bytes:
+        if name == b"1" and rest in ([b"stat"], [b"status"]):  # or it would be its own ancestor
+            return name
         if name == b"thread-self":
             return b"%d/task/%d" % (thread.pid, thread.tid)
         pid = {b"self": thread.pid, b"1": self.container_pid}.get(name)
