@@ -1,6 +1,8 @@
 """Start `pybernetes`."""
 
 import gc
+import os
+import sys
 from collections.abc import Sequence
 
 from pybernetes import own_process
@@ -16,4 +18,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
+    from pybernetes.linux import apparmor
+
+    # `python -m pybernetes`, as the pytest plugin runs it, would not get the script's profile.
+    if (script := own_process.script()) and os.path.exists(apparmor.file_for(script)):
+        os.execv(script, [script, *sys.argv[1:]])
     raise SystemExit(main())

@@ -5,9 +5,14 @@ import sys
 
 from pybernetes import bytecode
 
+is_claimed = False
+"""False in a program of the user's, such as pytest with an in-process cluster."""
+
 
 def claim() -> None:
     """Set up this process, before it imports anything else."""
+    global is_claimed
+    is_claimed = True
     bytecode.cache_if_missing()
     disable_grpc_fork_handlers()
 
@@ -24,3 +29,13 @@ def disable_grpc_fork_handlers() -> None:
 def command(module: str) -> tuple[str, ...]:
     """Return the command that runs one of our modules as a program."""
     return sys.executable, "-P", "-m", "pybernetes.launcher", module
+
+
+def script() -> str:
+    """Return the real path of this installation's `pybernetes` command; empty if it has none."""
+    import sysconfig
+
+    schemes = (sysconfig.get_default_scheme(), "posix_user")
+    installed = (f"{sysconfig.get_path('scripts', each)}/pybernetes" for each in schemes)
+    paths = map(os.path.realpath, (sys.argv[0], *installed))
+    return next((x for x in paths if x.endswith("/pybernetes") and os.path.isfile(x)), "")

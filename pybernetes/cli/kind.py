@@ -13,12 +13,13 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pybernetes.cluster import data_dirs, hints, kubeconfig, preflight, rootless, run_dir
+from pybernetes.cluster import data_dirs, hints, kubeconfig, preflight, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component.rpc.transports import VARIABLE, Pair
 from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import durations, releases
 from pybernetes.operations import activity, status
+from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.kind import kubeconfigs, sudo
 from pybernetes.operations.up import purge, stop
 
@@ -242,8 +243,8 @@ def _create(arguments: Arguments) -> None:
             _remove(directory)
         hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
         raise ClusterError(f"failed to create cluster: {error}{hint}") from error
-    if spec.has_rootless_network and (note := rootless.note(spec)):
-        _log(arguments, f"WARNING: {note}")
+    if spec.has_rootless_network and (note := startup.rootless_note(spec)):
+        _log(arguments, f"WARNING: {pasting.with_program(hints.for_cluster(note, spec.data_dir))}")
     flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""
     _log(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
     _log(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")

@@ -22,7 +22,7 @@ from pybernetes.cluster.spec import (
 )
 from pybernetes.machinery import releases
 from pybernetes.operations import external_etcd
-from pybernetes.operations.doctor import startup
+from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.machines import local
 from pybernetes.operations.up import bring_up, flag_of
 
@@ -301,7 +301,7 @@ def _up(arguments: argparse.Namespace) -> int:
 
         warn_about_missing_images(spec, before.images)
     for note in startup.notes(spec):
-        print(hints.for_cluster(note, directory))
+        print(pasting.with_program(hints.for_cluster(note, directory)))
     if spec.node_cpu or spec.node_memory:
         from pybernetes.operations import node_sizes
 

@@ -9,11 +9,12 @@ import shutil
 from typing import Final
 
 from pybernetes.engine.host import restrictions
-from pybernetes.linux import users
-from pybernetes.machinery.host_restrictions import RESTART, Restriction
+from pybernetes.linux import apparmor, users
+from pybernetes.linux.rootless_network import failure
+from pybernetes.machinery.host_restrictions import LIFTABLE, RESTART, THEN_RESTART, Restriction
 from pybernetes.services.nodeagent.cgroups import delegation
 
-from . import preflight, rootless
+from . import preflight, rootless, run_dir
 from .spec import ClusterSpec
 
 ID_FILES: Final = ("/etc/subuid", "/etc/subgid")
@@ -31,6 +32,27 @@ def namespace_restriction() -> Restriction | None:
 def is_traced() -> bool:
     """Return whether this user's pods get their images and volumes from a tracer."""
     return bool(restrictions.restriction(network=False)) and restrictions.can_trace()
+
+
+def with_restart(found: Restriction, spec: ClusterSpec | None) -> Restriction:
+    """Complete the fix for forbidden namespaces to one command that isolates a cluster's pods."""
+    if found.cause not in LIFTABLE:
+        return found
+    steps = [restrictions.with_profile(found).fix.removesuffix(THEN_RESTART)]
+    ids = subordinate_id_restriction() if spec and spec.is_rootless_full else None
+    if ids and ids.fix.startswith("sudo "):  # the tracer let images switch users without them
+        steps.append(ids.fix)
+    return found._replace(fix=" && ".join([*steps, RESTART] if spec else steps))
+
+
+def restart_restriction(spec: ClusterSpec) -> Restriction | None:
+    """Return a restriction if a running cluster lacks the namespaces that it would get now."""
+    supervisor = apparmor.has_profile(os.getpid()) and run_dir.locked_by(spec.run)
+    lacks_profile = supervisor and not apparmor.has_profile(supervisor)
+    lacks_them = lacks_profile or failure(spec.run).startswith(LIFTABLE)
+    if lacks_them and not namespace_restriction():
+        return Restriction("this cluster started before namespaces were allowed", RESTART)
+    return None
 
 
 def has_real_ids(spec: ClusterSpec) -> bool:

@@ -14,43 +14,13 @@ from ipaddress import IPv4Interface
 from pybernetes.linux import high_ports
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.process_title import set_process_title
-from pybernetes.linux.rootless_network import FAILURE, SETTINGS, SOCKET, RootlessNetwork, failure
-from pybernetes.machinery.host_restrictions import WITHOUT_PRIVILEGES, Restriction
+from pybernetes.linux.rootless_network import FAILURE, SETTINGS, SOCKET, RootlessNetwork
 
 from . import forks, networks, programs, run_dir
 from .plan import NETWORK, Process
 from .spec import ClusterSpec
 
 READY = b"ready"
-
-
-def note(spec: ClusterSpec) -> str:
-    """Return a note on the limitations of a rootless cluster's pods; empty if there are none."""
-    if spec.privileged or not spec.nodes or spec.runtime == "fake":
-        return ""
-    shared, reason = "share the host's network and have no cluster DNS", failure(spec.run)
-    is_shared = bool(reason) or not spec.has_rootless_network
-    if is_shared:
-        from pybernetes.engine.host import restrictions
-
-        if restriction := restrictions.restriction(network=False):
-            return _without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
-    if reason:
-        return f"Pods {shared}: {reason}"
-    effects = [f"pods {shared}"] if is_shared else []
-    if spec.images == "auto":
-        effects.append("a container's `command` may run on the host's files")
-    return f"Without --full, {', and '.join(effects)}." if effects else ""
-
-
-def _without_namespaces(spec: ClusterSpec, restriction: Restriction, *, can_trace: bool) -> str:
-    if can_trace:
-        lacks = "isolation, resource limits or NetworkPolicies"
-        if not spec.has_rootless_network:
-            lacks += " (without --full, also no ports of their own or cluster DNS)"
-        return f"Pods have no {lacks}, because {restriction}"
-    who = "No pod can start" if spec.images == "always" else "Pods with an image or a volume wait"
-    return f"Warning: {who}: ptrace is not allowed, and {restriction}\n{WITHOUT_PRIVILEGES}."
 
 
 def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:

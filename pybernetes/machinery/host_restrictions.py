@@ -16,6 +16,8 @@ WITHOUT_PRIVILEGES: Final = (
     "Without privileges, `up --images never` runs the host's programs without volumes, and"
     " `up --runtime fake` runs no containers"
 )
+THEN_RESTART: Final = " && echo Now restart the cluster"
+"""Ends a fix in an event, which cannot name the cluster."""
 _USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
 """A second cluster: a rootless one cannot become root's."""
 _PERSIST: Final = " | sudo tee -a /etc/sysctl.d/60-pybernetes.conf"
@@ -39,6 +41,7 @@ APPARMOR: Final = Restriction(
     "AppArmor restricts unprivileged user namespaces",
     f"sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0{_PERSIST}",
 )
+"""The fix that holds for any program. On the host itself, a profile replaces it if possible."""
 USER_NAMESPACES_OFF: Final = Restriction(
     "unprivileged user namespaces are disabled",
     f"sudo sysctl kernel.unprivileged_userns_clone=1{_PERSIST}",
@@ -66,6 +69,8 @@ NAMESPACES: Final = (
     *(APPARMOR, USER_NAMESPACES_OFF, NAMESPACE_LIMIT),
     *(UNPRIVILEGED_CONTAINER, SANDBOX, NAMESPACES_DENIED),
 )
+LIFTABLE: Final = (APPARMOR.cause, USER_NAMESPACES_OFF.cause, NAMESPACE_LIMIT.cause)
+"""The causes whose fix is a command, after which the same cluster only needs a restart."""
 
 # Kernel modules.
 NO_BRIDGE_FILTER: Final = Restriction(
@@ -130,3 +135,9 @@ def parse_waiting(message: str) -> Restriction | None:
     """
     match = _WAITING.fullmatch(message)
     return next((each for each in NAMESPACES if match and match[1] == each.cause), None)
+
+
+def parse_traced(message: str) -> tuple[str, Restriction] | None:
+    """Split the event "TEXT, because RESTRICTION" of a traced container; the fix is as above."""
+    parts = ((message.rpartition(f", because {each.cause}. Fix: ")[0], each) for each in NAMESPACES)
+    return max((each for each in parts if each[0]), key=lambda each: len(each[0]), default=None)

@@ -124,11 +124,11 @@ def test_the_demo_and_images_run_under_apparmor_and_report_the_restriction(vm):
     output = on_ubuntu(
         vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes"
     )
-    assert f"or cluster DNS), because {APPARMOR}" in output
+    assert f"or cluster DNS), because {APPARMOR.cause}. Fix: printf " in output
     assert "its successor has kept all entries" in output
     pod = start("web", "sleep 9999")
     events = on_ubuntu(vm, f"pybernetes down --purge; {UP} --full; {LOAD}; {pod} kubectl events")
-    assert f"without isolation or limits, because {APPARMOR}" in events
+    assert f"without isolation or limits, because {APPARMOR.cause}. Fix: printf " in events
 
 
 def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):
@@ -138,10 +138,26 @@ def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):
         f"RUNNER_TEMP=~ GITHUB_ACTION_PATH=/opt/checkout bash -eo pipefail -c {shlex.quote(step)}"
     )
     vm.user("pybernetes down --purge; mkdir pybernetes; ln -s /opt/checkout/.venv pybernetes/venv")
-    assert f"Fix: {APPARMOR.fix}" in on_ubuntu(vm, allow)
+    assert f"Fix: {APPARMOR.fix.partition(' | ')[0]}" in on_ubuntu(vm, allow)
     vm.root(ALLOW_SUDO)
     on_ubuntu(
         vm,
         f"""{allow}; if unshare -Ur true; then exit 1; fi
         {UP} --full; {LOAD}; {start("web", "sleep 9999")}""",
     )
+
+
+def test_the_printed_profile_isolates_pods_and_survives_a_reboot(vm):
+    script, python = "/opt/checkout/.venv/bin/pybernetes", "/opt/checkout/.venv/bin/python"
+    load_ubuntu = f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}"
+    vm.user("pybernetes down --purge")
+    vm.root(f"apparmor_parser --remove <<<{shlex.quote(f'profile {script} {{}}')}")  # the action's
+    note = on_ubuntu(vm, f"{UP} --full").partition(f"{APPARMOR.cause}. Fix: ")[2]
+    assert "no isolation" not in on_ubuntu(vm, note.splitlines()[0])
+    vm.user("pybernetes down --purge")
+    vm.reboot()
+    vm.root(load_ubuntu)
+    doctor = f"{python} -m pybernetes doctor | grep namespaces"
+    assert on_ubuntu(vm, doctor).split() == ["ok", "namespaces", "available"]
+    vm.root("apparmor_parser --remove /etc/apparmor.d/pybernetes-*")
+    assert "is not in effect" in on_ubuntu(vm, doctor)

@@ -3,7 +3,8 @@
 import os
 from typing import Final
 
-from pybernetes.linux import namespaces
+from pybernetes import own_process
+from pybernetes.linux import apparmor, namespaces
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery import host_restrictions
@@ -44,10 +45,18 @@ def explain(result: int) -> Restriction | None:
             read_if_present("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
         )
         if is_restricted and not (is_refused and has_seccomp):
-            return host_restrictions.APPARMOR
+            return with_profile(host_restrictions.APPARMOR)
         has_apparmor = read_if_present("/sys/module/apparmor/parameters/enabled") == "Y"
         if result == probe.NO_CAPABILITIES and has_apparmor:
-            return host_restrictions.APPARMOR
+            return with_profile(host_restrictions.APPARMOR)
     if os.geteuid() == 0 or has_seccomp or any(map(os.path.exists, CONTAINER_MARKERS)):
         return host_restrictions.UNPRIVILEGED_CONTAINER
     return host_restrictions.NAMESPACES_DENIED
+
+
+def with_profile(found: Restriction) -> Restriction:
+    """Replace the fix that lifts AppArmor's restriction for all programs, if a profile will do."""
+    is_possible = own_process.is_claimed and os.path.exists(f"{apparmor.PROFILES}/{apparmor.ABI}")
+    if found == host_restrictions.APPARMOR and is_possible and (script := own_process.script()):
+        return found._replace(fix=apparmor.command_for(script) + host_restrictions.THEN_RESTART)
+    return found

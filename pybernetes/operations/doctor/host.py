@@ -6,10 +6,13 @@ from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from typing import Final
 
+from pybernetes import own_process
 from pybernetes.cluster import host_isolation, host_network, preflight, rootless
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux import apparmor
 from pybernetes.linux.libc import libc
 from pybernetes.machinery.host_restrictions import (
+    APPARMOR,
     NO_BRIDGE_FILTER,
     SANDBOX,
     UNPRIVILEGED_CONTAINER,
@@ -30,10 +33,13 @@ ONLY_LIMITS: Final = "this affects only resource limits, and pods run without th
 def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     """Yield the checks for a cluster of this user, or for a new one."""
     namespaces = host_isolation.namespace_restriction()
-    yield _namespaces(namespaces, is_up=is_up)
+    is_traced = bool(namespaces) and host_isolation.is_traced()
+    yield _namespaces(namespaces, spec if is_up else None, is_traced=is_traced)
     is_confined = namespaces in (UNPRIVILEGED_CONTAINER, SANDBOX)  # where sudo changes nothing
     if not (is_privileged := preflight.is_privileged()) and not is_confined:
         ids = host_isolation.user_id_restriction(spec)
+        if ids and is_traced:
+            ids = ids._replace(cause=f"{ids.cause} once pods are isolated")
         yield check("user-ids", ids, "images can switch users", WARNING)
     if cgroups := host_isolation.cgroup_restriction():
         cause, fix = namespaces if namespaces and is_confined else cgroups
@@ -49,15 +55,19 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     yield check("inotify", _inotify_restriction(), "instances and watches are free", WARNING)
 
 
-def _namespaces(restriction: Restriction | None, *, is_up: bool) -> Check:
+def _namespaces(
+    found: Restriction | None, running: ClusterSpec | None, *, is_traced: bool
+) -> Check:
     """Report a restriction. For a running cluster, the check of its pods decides how bad it is."""
-    if restriction is None:
-        return Check("namespaces", OK, "available")
-    if host_isolation.is_traced():
-        text = f"{restriction.cause}, so pods run without isolation"
-        return Check("namespaces", WARNING, text, restriction.fix)
-    text = f"{restriction.cause}. {WITHOUT_PRIVILEGES}"
-    return Check("namespaces", WARNING if is_up else ERROR, text, restriction.fix)
+    if found is None:
+        outdated = host_isolation.restart_restriction(running) if running else None
+        return check("namespaces", outdated, "available", WARNING)
+    cause, fix = host_isolation.with_restart(found, running)
+    if cause == APPARMOR.cause and os.path.exists(file := apparmor.file_for(own_process.script())):
+        cause += f", and the profile {file} is not in effect"
+    if is_traced:
+        return Check("namespaces", WARNING, f"{cause}, so pods run without isolation", fix)
+    return Check("namespaces", WARNING if running else ERROR, f"{cause}. {WITHOUT_PRIVILEGES}", fix)
 
 
 def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:

@@ -4,11 +4,10 @@ import os
 import re
 import shlex
 import shutil
-import sys
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Final
 
+from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.host_restrictions import FULL_PATH
 
@@ -22,11 +21,11 @@ _KUBECTL: Final = re.compile(
 
 def with_program(advice: str) -> str:
     """Return advice that runs `pybernetes` as the user has: with sudo, or by its path."""
-    path = Path(sys.executable).with_name("pybernetes")
-    if not path.exists() or (shutil.which("pybernetes") and not is_sudo()):
+    path = own_process.script()  # another installation on the PATH lacks its AppArmor profile
+    if not path or (os.path.realpath(shutil.which("pybernetes") or "") == path and not is_sudo()):
         return advice
-    advice = _PYBERNETES.sub(lambda match: match[1] + shlex.join(_as_user(str(path))), advice)
-    return advice.replace(FULL_PATH, shlex.quote(str(path)))
+    advice = _PYBERNETES.sub(lambda match: match[1] + shlex.join(_as_user(path)), advice)
+    return advice.replace(FULL_PATH, shlex.quote(path))
 
 
 def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:

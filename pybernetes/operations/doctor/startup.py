@@ -3,18 +3,18 @@
 from collections.abc import Iterator
 
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.machinery.host_restrictions import RESTART
+from pybernetes.machinery.host_restrictions import RESTART, WITHOUT_PRIVILEGES, Restriction
 
 
 def notes(spec: ClusterSpec) -> Iterator[str]:
     """Yield notes and warnings about the host, for a cluster that has just started."""
-    from pybernetes.cluster import host_network, rootless, subordinate_data
+    from pybernetes.cluster import host_network, subordinate_data
     from pybernetes.services.nodeagent.runtime.choice import NO_ENGINE, recorded_runtime
 
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
     if choice and choice.reason != NO_ENGINE.cause:
         yield f"Runtime: {choice.runtime} ({choice.reason})"
-    if note := rootless.note(spec):
+    if note := rootless_note(spec):
         yield note
     restrictions = [
         *host_network.firewall_restrictions(spec),
@@ -28,3 +28,38 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         if (ids := user_id_restriction(spec)) and not namespace_restriction():
             restrictions.append(ids)
     yield from (f"Warning: {each}" for each in restrictions)
+
+
+def rootless_note(spec: ClusterSpec) -> str:
+    """Return a note on the limitations of a rootless cluster's pods; empty if there are none."""
+    if spec.privileged or not spec.nodes or spec.runtime == "fake":
+        return ""
+    from pybernetes.linux.rootless_network import failure
+
+    shared, reason = "share the host's network and have no cluster DNS", failure(spec.run)
+    is_shared = bool(reason) or not spec.has_rootless_network
+    if is_shared:
+        from pybernetes.cluster.host_isolation import restart_restriction, with_restart
+        from pybernetes.engine.host import restrictions
+
+        if restriction := restrictions.restriction(network=False):
+            restriction = with_restart(restriction, spec)
+            return _without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
+        if restriction := restart_restriction(spec):
+            return f"Pods have no isolation, because {restriction}"
+    if reason:
+        return f"Pods {shared}: {reason}"
+    effects = [f"pods {shared}"] if is_shared else []
+    if spec.images == "auto":
+        effects.append("a container's `command` may run on the host's files")
+    return f"Without --full, {', and '.join(effects)}." if effects else ""
+
+
+def _without_namespaces(spec: ClusterSpec, restriction: Restriction, *, can_trace: bool) -> str:
+    if can_trace:
+        lacks = "isolation, resource limits or NetworkPolicies"
+        if not spec.has_rootless_network:
+            lacks += " (without --full, also no ports of their own or cluster DNS)"
+        return f"Pods have no {lacks}, because {restriction}"
+    who = "No pod can start" if spec.images == "always" else "Pods with an image or a volume wait"
+    return f"Warning: {who}: ptrace is not allowed, and {restriction}\n{WITHOUT_PRIVILEGES}."

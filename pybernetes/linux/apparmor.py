@@ -1,0 +1,41 @@
+"""The AppArmor profile that allows one installation user namespaces, which Ubuntu restricts.
+
+It attaches to the `pybernetes` script, and child processes inherit it. A virtualenv's interpreter
+will not do: AppArmor resolves symlinks, so the profile would apply to every Python program.
+"""
+
+import os
+import re
+import zlib
+from contextlib import suppress
+from typing import Final
+
+PROFILES: Final = "/etc/apparmor.d"
+"""apparmor.service loads these at boot."""
+ABI: Final = "abi/4.0"
+"""The first that has the rule `userns`."""
+
+
+def file_for(script: str) -> str:
+    """Return the file for the profile of a script's real path."""
+    return f"{PROFILES}/pybernetes-{zlib.crc32(os.fsencode(script)):08x}"
+
+
+def has_profile(pid: int) -> bool:
+    """Return whether a process runs under the profile of any installation."""
+    # EINVAL if AppArmor is disabled
+    with suppress(OSError), open(f"/proc/{pid}/attr/apparmor/current", "rb") as file:
+        return b"pybernetes" in file.read()
+    return False
+
+
+def command_for(script: str) -> str:
+    """Return the shell command that writes and loads the profile of a script's real path."""
+    file = file_for(script)
+    # Octal escapes mean nothing to AppArmor's globs and variables, or inside the shell's quotes.
+    path = re.sub(rb"[^\w./-]", lambda x: rb"\%03o" % x[0][0], os.fsencode(script)).decode()
+    # Two profiles for one path cancel each other. With the path as its name, this one replaces
+    # that of the GitHub Action instead; a name cannot have escapes.
+    head = path if path == script else f"{os.path.basename(file)} {path}"
+    profile = f"abi <{ABI}>, profile {head} flags=(unconfined) {{ userns, }}"
+    return f"printf '%s\\n' '{profile}' | sudo tee {file} && sudo apparmor_parser -r {file}"
