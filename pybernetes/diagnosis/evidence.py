@@ -4,7 +4,6 @@ All reads use the caller's credentials. An unreadable source is returned as a `G
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
 from datetime import datetime
 from itertools import groupby
 from typing import Final, NamedTuple, TypeVar
@@ -25,6 +24,7 @@ from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from pybernetes.tasks import TaskGroup
 
+from .core import tracer
 from .core.findings import Finding, LogRequest
 from .core.snapshot import RouteReport, Snapshot, SyncError
 
@@ -75,7 +75,7 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
     async with TaskGroup() as tasks:
         for each in requests[:LOGS_MAX]:
             tasks.create_task(read(each))
-    return [replace(each, log=logs.get(each.wants_log, ())) for each in findings], sorted(gaps)
+    return [tracer.with_log(x, logs.get(x.wants_log, ())) for x in findings], sorted(gaps)
 
 
 async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:

@@ -17,7 +17,7 @@ from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions, names
 from pybernetes.rules import pod_configuration
 
-from . import changes, probes
+from . import changes, probes, tracer
 from .findings import LogRequest, Ref, command, kubectl
 from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, created, message_of, pluralize
 from .probes import Run
@@ -80,7 +80,8 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     if end.reason in _START_REASONS:
         return _cannot_start(inquiry, run, "RunContainerError", end.message)
     ref, is_running = Ref.of(pod), status.state.running is not None
-    log = LogRequest(ref.namespace, ref.name, container.name, previous=is_running)
+    traced = tracer.restriction(inquiry, pod, container.name, end.started_at)
+    log = LogRequest(ref.namespace, ref.name, container.name, is_running, traced_because=traced)
     count = status.restart_count
     restarts = [f"It has restarted {pluralize(count, 'time')}."] if count else []
     if end.reason == "OOMKilled":
@@ -94,6 +95,10 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     evidence = [*restarts, *([f"Termination message: {message}"] if message else [])]
     logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] if is_running else []))
     step = f"Look for the error in the container's log: {logs}"
+    refusal = tracer.find(inquiry, pod, container.name, end.started_at, "TracerLimit")
+    if code and refusal:
+        evidence.append(f"{refusal[0]}, because {refusal[1].cause}.")
+        step = tracer.step(refusal[1])
     if _is_final(run):
         return Cause(
             "ContainerFailed", f"{run.title} exited {exit_text}.", (ref,), evidence, step, log=log

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import ClassVar, Final, Literal, NamedTuple, Protocol
 
 from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 
@@ -70,6 +71,8 @@ class LogRequest(NamedTuple):
     """Whether it is the log of the container's previous run."""
     sealed: str = ""
     """A deleted pod's log, which the API server decrypts for a caller who may read it."""
+    traced_because: Restriction | None = None
+    """Why the run was under a tracer, whose limits may show in the log."""
 
 
 @dataclass(frozen=True, slots=True)

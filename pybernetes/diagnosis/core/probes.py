@@ -13,7 +13,7 @@ from pybernetes.api.core_v1 import (
     Probe,
 )
 
-from . import changes
+from . import changes, tracer
 from .findings import LogRequest, Ref
 from .inquiry import (
     EVENT_LIFETIME,
@@ -160,11 +160,14 @@ def _is_consecutive(event: Event, probe: Probe) -> bool:
 def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | None) -> Cause:
     ref = Ref.of(run.pod)
     effect = "is not ready" if kind == "Readiness" else "is killed"
+    state = run.status.state.running or run.status.last_state.terminated
+    started = state.started_at if state else inquiry.now
+    traced = tracer.restriction(inquiry, run.pod, run.container.name, started)
     return Cause(
         f"{kind}ProbeFailed",
         f"{run.title} {effect} because its {kind.lower()} probe fails.",
         (ref,),
         [f"Probe: {describe(probe)}", *([message_of(event)] if event else [])],
         changes.step(inquiry, run.pod, f"Fix the application, or correct its {kind.lower()}Probe"),
-        log=LogRequest(ref.namespace, ref.name, run.container.name, previous=False),
+        log=LogRequest(ref.namespace, ref.name, run.container.name, False, traced_because=traced),
     )

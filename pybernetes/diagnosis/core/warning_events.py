@@ -33,7 +33,7 @@ _REASONS_WITH_RULES: Final = frozenset(
     {
         *("BackOff", "Failed", "FailedCreate", "FailedScheduling", "FailedCreatePodSandBox"),
         *("FailedMount", "Unhealthy", "NodeNotReady", "PolicyTooLarge", "SyncLoadBalancerFailed"),
-        *("NotTriggerScaleUp", "ScaleDownFailed"),
+        *("NotTriggerScaleUp", "ScaleDownFailed", "TracerLimit"),
     }
 )
 _HARMLESS: Final = ("DNSConfigForming", "NoMountPropagation", "ProbeWarning", "UnsupportedSchedule")

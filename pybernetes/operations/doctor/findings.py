@@ -10,7 +10,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref
 from pybernetes.machinery import errors
-from pybernetes.machinery.host_restrictions import RESTART, USE_FULL, Restriction
+from pybernetes.machinery.host_restrictions import NAMESPACES, RESTART, USE_FULL, Restriction
 
 NO_DNS: Final = "pods share the host's network, and have no cluster DNS or `kubernetes` Service"
 
@@ -53,6 +53,9 @@ def of_host(spec: ClusterSpec) -> list[Finding]:
 
 async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) -> Finding:
     """Add a hint about the cluster's settings or the host if a log shows a typical error."""
+    for each in NAMESPACES:
+        if finding.next.endswith(f"host: {each.fix}"):
+            finding = replace(finding, next=finding.next.removesuffix(each.fix) + _fix(each, spec))
     log, cause, step = "\n".join(finding.log), "", f"Run pods as Kubernetes does: {USE_FULL}"
     if not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
         cause = f"Without --full, {NO_DNS}."
@@ -66,6 +69,12 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     return replace(finding, evidence=(*finding.evidence, cause), next=step) if cause else finding
 
 
+def _fix(restriction: Restriction, spec: ClusterSpec) -> str:
+    from pybernetes.cluster.host_isolation import with_restart
+
+    return with_restart(restriction, spec).fix
+
+
 async def _rootless_restriction(
     spec: ClusterSpec, client: ObjectsClient, finding: Finding
 ) -> Restriction | None:
@@ -74,9 +83,12 @@ async def _rootless_restriction(
     if spec.privileged or not finding.wants_log:
         return None
     is_about_users, is_about_files = _USER_ERROR.search(log), _OWNER_ERROR.search(log)
+    traced = finding.wants_log.traced_because
     if _ADDRESS_ERROR.search(log):
+        if traced and spec.has_rootless_network:
+            return Restriction("its traced pods have loopback addresses", _fix(traced, spec))
         return _loopback_restriction(spec)
-    if not (is_about_users or is_about_files):
+    if traced or not (is_about_users or is_about_files):  # the tracer needs no subordinate IDs
         return None
     from pybernetes.cluster.host_isolation import user_id_restriction
 

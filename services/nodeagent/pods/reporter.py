@@ -42,6 +42,9 @@ class Reporter:
         pod, runtime = inputs.pod, self._actions.runtime
         runs = [run for runs in inputs.observed.runs.values() for run in runs]
         self._users = users(pod, runs, self._users)
+        for run in runs:
+            if run.tracer_limit and run.id not in self._messages:  # it has just exited
+                self._actions.event(pod, run.name, "Warning", "TracerLimit", run.tracer_limit)
         self._messages = await termination.messages(
             runtime, self._actions.pod_dir(pod), pod, inputs.observed, self._messages
         )

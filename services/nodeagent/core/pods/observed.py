@@ -84,6 +84,8 @@ class ContainerRun:
     """The image as written in the pod spec; empty if unknown."""
     is_lost: bool = False
     """The runtime has no record of it, so it was rebuilt from the pod's status."""
+    tracer_limit: str = ""
+    """The event for a failed run to which the tracer has refused something."""
 
     @property
     def has_initialised(self) -> bool:

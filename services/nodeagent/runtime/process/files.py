@@ -10,6 +10,7 @@
 
 import os
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -38,6 +39,9 @@ from ..sandbox_files import ETC
 
 KEPT_RUNS = 2
 """The newest run and the one before, for `kubectl logs --previous`."""
+REFUSED_BYTES_MAX = 4096
+REFUSALS_SHOWN, REFUSAL_CHARS_MAX = 3, 120
+"""These leave room for the fix in an event's 1024 characters."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +211,20 @@ def _observed(run: Container) -> ContainerRun | None:
         exit_code=exited.code,
         reason=START_ERROR if exited.start_error else reason,
         message=exited.start_error,
+        tracer_limit=_tracer_limit(run, labels.get("traced_because", "")) if exited.code else "",
     )
+
+
+def _tracer_limit(run: Container, restriction: str) -> str:
+    """Return the event for what the tracer has refused. The container can replace that file."""
+    lines: list[str] = []
+    if restriction:
+        with suppress(OSError), ExitStack() as stack:
+            file = os.open(run.path / "scratch/refused", os.O_NOFOLLOW | os.O_NONBLOCK)
+            stack.callback(os.close, file)
+            lines = os.pread(file, REFUSED_BYTES_MAX, 0).decode(errors="replace").splitlines()
+    quoted = ", ".join(repr(each)[:REFUSAL_CHARS_MAX] for each in lines[-REFUSALS_SHOWN:] if each)
+    return quoted and f"The tracer refused {quoted}. The container is traced, because {restriction}"
 
 
 def with_limits(spec: Spec, limits: Limits) -> Spec:

@@ -294,6 +294,7 @@ class ProcessRuntime(ContainerRuntime):
             emit(reason, text)
         if mode.is_traced:
             emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
+            spec = spec._replace(labels={**spec.labels, "traced_because": str(restriction)})
         spec = spec._replace(ip=traced_ip, ports=str(files.ports))
         return spec._replace(**self._ports._asdict()) if self._ports else spec
 

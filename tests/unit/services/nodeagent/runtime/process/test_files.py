@@ -2,11 +2,13 @@
 
 import json
 import os
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.container import Container
+from pybernetes.engine.container import Container, write_record
+from pybernetes.engine.spec import TRACED, Exited, Spec, Started
 from pybernetes.linux.pids import start_time
 from pybernetes.services.nodeagent.core.resources.storage import SHARED
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
@@ -63,3 +65,31 @@ def test_storage_counts_the_logs_of_all_runs_but_only_the_newest_layer(tmp_path:
     assert files.storage()[SHARED].layer.bytes == 100
     storage = files.storage()["main"]
     assert (storage.layer.bytes >> 16, storage.logs.bytes >> 16) == (1, 2)
+
+
+@pytest.mark.parametrize(
+    ("code", "create", "quoted"),
+    [
+        (1, lambda path: path.write_text("ptrace\nchroot\n"), "'ptrace', 'chroot'"),
+        (0, lambda path: path.write_text("ptrace\n"), ""),
+        (1, lambda path: path.write_bytes(b"a\nb\n\x1b[2J\xff\nd"), "'b', '\\x1b[2J\ufffd', 'd'"),
+        (1, lambda path: path.write_text("x" * (1 << 20)), "'" + "x" * 119),
+        (1, lambda path: path.symlink_to(__file__), ""),
+        (1, os.mkfifo, ""),
+        (1, os.mkdir, ""),
+        (1, Path.touch, ""),
+        (1, Path.exists, ""),
+    ],
+)
+def test_a_failed_run_quotes_what_the_tracer_has_refused(
+    tmp_path: Path, code: int, create: Callable[[Path], object], quoted: str
+) -> None:
+    run, now = PodFiles(tmp_path).run("main", 0), "2026-01-01T00:00:00+00:00"
+    (run.path / "scratch").mkdir(parents=True)
+    run.write_spec(Spec(TRACED, labels={"traced_because": "of this"}))
+    write_record(run.path / "state.json", Started(now)._asdict())
+    write_record(run.path / "exit.json", Exited(code, now)._asdict())
+    create(run.path / "scratch/refused")
+    (observed,) = PodFiles(tmp_path).observe().runs["main"]
+    event = f"The tracer refused {quoted}. The container is traced, because of this"
+    assert observed.tracer_limit == (quoted and event)

@@ -1,0 +1,69 @@
+"""Failures that a limit of the tracer may explain: the node's events and the log tell."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery.host_restrictions import Restriction, parse_traced
+
+from .findings import Finding
+from .inquiry import Inquiry, clamp_time, first_seen, last_seen, message_of
+
+CREATION_MAX: Final = timedelta(seconds=30)
+"""How long the event NotIsolated may precede the container's start."""
+
+_WORD: Final = r"(?<![\w/.-])"
+"""The start of a word that is not part of a path."""
+_DENIED: Final = r".*(not permitted|permission denied|must be (root|superuser))"
+_LIMITS: Final = {
+    "is not PID 1": r"(must|only|to) (be |run )+(as )?pid ?1\b|explicit --user argument required",
+    "cannot use io_uring": r"io_uring.*(not implemented|ENOSYS)",
+    "cannot mount or unshare": rf"{_WORD}(u?mount|unshare|setns|pivot_root)([:(]| failed){_DENIED}",
+    "cannot change the network or its hostname": (
+        rf"{_WORD}(ip6?tables(-\w+)?|RTNETLINK|sethostname)[:( ]{_DENIED}"
+    ),
+}
+"""What a traced container lacks, and how programs report it."""
+
+
+def find(
+    inquiry: Inquiry, pod: Pod, container: str, started: datetime | None, reason: str
+) -> tuple[str, Restriction] | None:
+    """Return the text and the restriction of an event about the run that `started`.
+
+    Events outlive a restart with isolation, so older ones do not count. The exception is the
+    current crash loop, whose later events may be rate-limited.
+    """
+    since = clamp_time(started) - CREATION_MAX * (reason == "NotIsolated")
+    since = min([since, *map(first_seen, inquiry.warnings(pod, "BackOff")[:1])])
+    for event in inquiry.warnings(pod, reason):
+        if event.involved_object.field_path.endswith(f"{{{container}}}"):
+            return parse_traced(message_of(event)) if last_seen(event) >= since else None
+    return None
+
+
+def restriction(
+    inquiry: Inquiry, pod: Pod, container: str, started: datetime | None
+) -> Restriction | None:
+    """Return why a run was traced; None if it was not."""
+    found = find(inquiry, pod, container, started, "NotIsolated")
+    return found and found[1]
+
+
+def step(restriction: Restriction) -> str:
+    """Return the advice for a failure that the tracer may have caused."""
+    return f"If that is the cause, leave the tracer. On the node's host: {restriction.fix}"
+
+
+def with_log(finding: Finding, log: Sequence[str]) -> Finding:
+    """Return a finding with its log, and with a limit of the tracer that shows there."""
+    finding, text = replace(finding, log=tuple(log)), "\n".join(log)
+    if traced := finding.wants_log and finding.wants_log.traced_because:
+        for limit, pattern in _LIMITS.items():
+            if re.search(pattern, text, re.IGNORECASE):
+                cause = f"It {limit}: it runs under a tracer, because {traced.cause}."
+                return replace(finding, evidence=(*finding.evidence, cause), next=step(traced))
+    return finding
