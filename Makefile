@@ -35,6 +35,7 @@ SEED ?= 1
 MINUTES ?= 10
 STORE ?= ours
 KUBE_APISERVER ?= kube-apiserver
+PROOT ?= proot
 # Empty: `make bench-api` runs one API server worker for each core.
 WORKERS ?=
 # Long tests wait for programs and for seconds to pass: two cores keep up with so many.
@@ -249,6 +250,7 @@ bench-ratios: clients  ## measure and rewrite every figure of docs/performance.m
 	$(BENCH)ingress.py --rounds 3
 	$(BENCH)network_policy.py --rounds 3
 	$(BENCH)image_store.py
+	$(BENCH)tracer.py --proot '$(PROOT)'
 	@# make expands the whole recipe first, so this is the time of its start.
 	$(BIN)/python tests/benchmarks/results_page.py --since $(shell date +%s)
 ifneq ($(BASELINE),)
