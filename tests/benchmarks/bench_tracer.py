@@ -32,9 +32,9 @@ os.execv(sys.argv[2], sys.argv[2:])
 MEASURE = """
 import json, os, subprocess, sys, time
 python, postgres, data = sys.executable, *sys.argv[1:]
-def run(*command): subprocess.run(command, check=True, capture_output=True)
+def run(*command): subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 def start_postgres():
-    run(f"{postgres}/initdb", "--no-sync", "--locale=C", data)
+    run(f"{postgres}/initdb", "--no-sync", "--auth=trust", "--locale=C", data)
     command = (f"{postgres}/postgres", "-D", data, "-k", data, "-h", "", "-F")
     server = subprocess.Popen(command, stderr=subprocess.PIPE)
     assert any(b"ready to accept" in line for line in server.stderr)
@@ -47,7 +47,7 @@ server.terminate(), server.wait()
 print(json.dumps([
     timed_ms(lambda: [os.stat(os.__file__) for _ in range(1000)])[1],
     timed_ms(lambda: run(python, "-c", "import grpc, kubernetes, numpy, pytest"))[1],
-    timed_ms(lambda: run("java", "-version"))[1],
+    timed_ms(lambda: run("java", "--version"))[1],
     postgres_ms,
 ]))
 """
@@ -74,7 +74,9 @@ def one_round(side: str, proot: str, checkout: Path) -> list[float]:
             each.chmod(0o777)
         if side == "native":
             return measure([], home, f"{home}/data")
-        shared = [each for each in SYSTEM if os.path.exists(each)]
+        for each in filter(os.path.islink, SYSTEM):
+            os.symlink(os.readlink(each), f"{home}/layer{each}")
+        shared = [each for each in {*SYSTEM} if os.path.exists(each) and not os.path.islink(each)]
         if side == "proot":
             binds = [f"--bind={each}" for each in (*shared, "/dev", "/proc", "/sys")]
             return measure([proot, f"--rootfs={home}/layer", "--cwd=/", *binds], home, "/tmp/data")
