@@ -87,11 +87,14 @@ def of(run: os.PathLike[str] | None) -> Ports | None:
 
 
 class Socket(socket.socket):
-    """An IPv4 socket that connects to the real ports."""
+    """An IPv4 socket that uses the real ports."""
 
     def __init__(self, ports: Ports, kind: int = socket.SOCK_STREAM) -> None:
         super().__init__(socket.AF_INET, kind)
         self._ports = ports
+
+    def bind(self, address: Any) -> None:
+        super().bind(self._real(*address))
 
     def connect(self, address: Any) -> None:
         super().connect(self._real(*address))

@@ -1,18 +1,31 @@
-"""Image volumes: a read-only overlay of an image's layers."""
+"""Image volumes: a read-only overlay of an image's layers, or links to them for the tracer."""
 
 import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from pybernetes.engine.host import user_namespace
+from pybernetes.engine.host import directories, recording, user_namespace
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH
 
 from . import sub_paths
 
 
+def is_mounted(target: Path) -> bool:
+    """Return whether `mount` has completed."""
+    return (target / "shared").exists() if recording.is_on() else bool(mounting.below(target))
+
+
 def mount(layers: Sequence[Path], target: Path) -> Path:
-    """Mount layers (topmost first) at `target` and return it. Raises OSError."""
+    """Mount layers (topmost first) at `target`, and return their root. Raises OSError."""
+    if layers and recording.is_on():
+        from pybernetes.engine.shim.traced.layers import assemble  # few hosts need it
+
+        if not is_mounted(target):
+            directories.remove(target)  # an interrupted attempt
+            target.mkdir(parents=True)
+            assemble([str(each) for each in layers], str(target))
+        return target / "root"
     target.mkdir(parents=True, exist_ok=True)
     if not layers or mounting.below(target):
         return target

@@ -12,7 +12,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.engine.host import directories
 from pybernetes.engine.host.privileges import is_root
-from pybernetes.linux import mounting
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
@@ -232,7 +231,7 @@ class PodVolumes:
     async def _image(self, pod: Pod, volume: Image, references: References) -> Path:
         """Mount an image volume and return its path. Raises StartError or NotMounted."""
         uid, target = pod.metadata.uid, self._root(pod) / volume.name
-        is_new = not await in_thread(mounting.below, target)
+        is_new = not await in_thread(layers.is_mounted, target)
         names = [each.name for each in pod.spec.image_pull_secrets]
         logins = logins_of(secret_data(references, name, optional=True) for name in names)
         config = ContainerConfig(

@@ -21,19 +21,16 @@ NO_USER_NAMESPACES = (
 )
 """Keeps the user's ID, so that commands outside of it reach the same cluster."""
 SCRIPTS = {
-    "refused": "for each in /data/nodes/*/pods/*/containers/refused/0/scratch;"
-    " do echo ptrace >>$each/refused; done",
+    "refused": "kill -0 -1",
     "init": "echo fatal: can only run as pid 1",
     "chown": "echo chown: /data: Operation not permitted",
 }
 
 
-def failing(name, data_dir):
+def failing(name):
     command = ["/bin/sh", "-c", f"{SCRIPTS[name]}; exit 1"]
     container = {"name": name, "image": "box:1", "command": command}
-    container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
     spec = {"containers": [container], "restartPolicy": "Never"}
-    spec["volumes"] = [{"name": "data", "hostPath": {"path": str(data_dir)}}]
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
@@ -46,16 +43,18 @@ def test_limits_are_explained_and_the_cluster_is_told_to_restart(pyb_factory):
         up = (PYBERNETES, "up", f"--owner={os.getpid()}")
         note = run(*NO_USER_NAMESPACES, *up, prefix=user.prefix)
         assert f"because {NAMESPACE_LIMIT} && " in note
-        data_dir = user.spec.data_dir
-        with pyb_factory.existing(data_dir / "kubeconfig") as cluster:
+        with pyb_factory.existing(user.spec.data_dir / "kubeconfig") as cluster:
             pyb = cluster.in_namespace("default")
             for name in SCRIPTS:
-                pyb.apply(failing(name, data_dir))
+                pyb.apply(failing(name))
             for name in SCRIPTS:
                 pyb.wait("pod", name, lambda x: x["status"]["phase"] == "Failed", timeout_s=WAIT_S)
             pyb.settle(WAIT_S)
             (event,) = (each for each in pyb.list("events") if each["reason"] == "TracerLimit")
-        refused = "The tracer refused 'ptrace'. The container is traced, because"
+        refused = (
+            "The tracer refused 'a signal for all processes'."
+        refused += " The container is traced, because"
+        )
         assert (event["type"], event["count"]) == ("Warning", 1)
         assert event["message"] == f"{refused} {NAMESPACE_LIMIT}"
 

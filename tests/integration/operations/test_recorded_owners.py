@@ -44,13 +44,14 @@ def stack():
         yield stack
 
 
-def manifest(**security):
+def manifest(*, has_image=False, **security):
     name = {"path": "a/name", "mode": 0o400, "fieldRef": {"fieldPath": "metadata.name"}}
     sources = [{"downwardAPI": {"items": [name]}}, {"serviceAccountToken": {"path": "token"}}]
     volumes = {
         "data": {"persistentVolumeClaim": {"claimName": "one"}},
         "empty": {"emptyDir": {}},
         "memory": {"emptyDir": {"medium": "Memory"}},
+        **({"image": {"image": {"reference": IMAGE}}} if has_image else {}),
         "files": {"projected": {"sources": sources}},
     }
     mounts = [{"name": each, "mountPath": f"/{each}"} for each in volumes]
@@ -113,10 +114,12 @@ def test_a_traced_pod_sees_the_volumes_of_a_root_pod():
             found.append(lines := [])
             for security in ({}, {"runAsUser": 1000}, {"runAsUser": 1000, "fsGroup": 2000}):
                 cluster.kubectl("delete", "pod", "one", "--ignore-not-found")
-                cluster.kubectl("apply", "-f-", stdin=manifest(**security))
-                lines += seen(cluster, f"{OF_POD} /data")
+                cluster.kubectl("apply", "-f-", stdin=manifest(has_image=True, **security))
+                lines += seen(cluster, f"{OF_POD} /data /image/t/*; mkdir /image/x || echo refused")
     assert found[1] == found[0]
-    assert {"/files/token 1000:0 600", "/sub 0:2000 2777"} < set(found[0])
+    assert {"/files/token 1000:0 600", "/sub 0:2000 2777", "refused"} < set(
+        found[0]
+    )
 
 
 def test_owners_survive_copies_between_all_modes(stack):

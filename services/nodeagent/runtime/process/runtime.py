@@ -389,7 +389,7 @@ class ProcessRuntime(ContainerRuntime):
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Return an image's layers, locked until the sandbox is removed. Raises StartError."""
-        refuse("volumes", await self._restriction())
+        refuse("volumes", None if recording.is_on() else await self._restriction())
         with ExitStack() as locks:
             layers = await self._images.layers_of(config, locks, emit)
             PodFiles(self._root / uid).add_volume_layers(layers)
