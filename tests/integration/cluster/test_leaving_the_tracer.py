@@ -30,6 +30,7 @@ SCRIPTS = {
 def failing(name):
     command = ["/bin/sh", "-c", f"{SCRIPTS[name]}; exit 1"]
     container = {"name": name, "image": "box:1", "command": command}
+    container["securityContext"] = {"privileged": name == "init"}  # which does not help
     spec = {"containers": [container], "restartPolicy": "Never"}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 

@@ -28,7 +28,7 @@ def mode_of(
     """
     if not node.is_rootless:
         return ROOT
-    if config.security.privileged and not is_root():
+    if config.security.privileged and not (is_root() or (can_trace and has_own_root)):
         refuse("privileged", restriction)  # --full would not help
         raise StartError("CreateContainerError", format_needs_root("privileged"))
     is_own_user = config.user in (None, os.getuid()) and config.group in (None, os.getgid())

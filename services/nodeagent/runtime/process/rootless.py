@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from pybernetes.engine.spec import Mode
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.host_restrictions import USE_FULL
 
@@ -52,12 +53,14 @@ def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> sock
     return holder.call("pod_socket", path=str(namespace), family=family)[1][0]
 
 
-def limitations(sandbox: dict[str, Any], config: ContainerConfig) -> Iterator[tuple[str, str]]:
-    """Yield an event for each setting that a container in a user namespace gets only in part."""
-    if sandbox.get("share_processes") and not sandbox.get("pause"):
+def limitations(
+    mode: Mode, sandbox: dict[str, Any], config: ContainerConfig
+) -> Iterator[tuple[str, str]]:
+    """Yield an event for each setting that a rootless or traced container gets only in part."""
+    if mode.is_rootless and sandbox.get("share_processes") and not sandbox.get("pause"):
         text = f"Without root, shareProcessNamespace needs --full: {USE_FULL}"
         yield "ProcessNamespaceNotShared", text
-    if config.security.privileged:
+    if config.security.privileged and (mode.is_rootless or mode.is_traced):
         text = "The node is rootless, so privileged gives no access to the host's devices or kernel"
         yield "PrivilegedInUserNamespace", text
 

@@ -250,7 +250,8 @@ class ProcessRuntime(ContainerRuntime):
             for old in files.outdated_runs(config.name, config.attempt):
                 await in_thread(remove, old.path)  # its writable layer may be large
             with _failing("CreateContainerError"):
-                run = await self._engine.create(files.run(config.name, config.attempt).path, spec)
+                path = files.run(config.name, config.attempt).path
+                run = await finish(self._engine.create(path, spec))  # or its removal would race
             await finish(self._start(uid, run))
         if text := self._groups.not_enforced(group, config.limits):
             emit("LimitsNotEnforced", text)
@@ -290,7 +291,7 @@ class ProcessRuntime(ContainerRuntime):
             spec = spec._replace(volume_layers=[str(each) for each in layers if each.exists()])
         if mode.has_namespaces:
             spec = await owners.adapted(spec, config.mounts, self._images.store, locks)
-        for reason, text in rootless.limitations(sandbox, config) if mode.is_rootless else ():
+        for reason, text in rootless.limitations(mode, sandbox, config):
             emit(reason, text)
         if mode.is_traced:
             emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
