@@ -53,8 +53,7 @@ def test_limits_are_explained_and_the_cluster_is_told_to_restart(pyb_factory):
             pyb.settle(WAIT_S)
             (event,) = (each for each in pyb.list("events") if each["reason"] == "TracerLimit")
         refused = (
-            "The tracer refused 'a signal for all processes'."
-        refused += " The container is traced, because"
+            "The tracer refused 'a signal for all processes'. The container is traced, because"
         )
         assert (event["type"], event["count"]) == ("Warning", 1)
         assert event["message"] == f"{refused} {NAMESPACE_LIMIT}"

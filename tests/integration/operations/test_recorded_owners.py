@@ -117,9 +117,7 @@ def test_a_traced_pod_sees_the_volumes_of_a_root_pod():
                 cluster.kubectl("apply", "-f-", stdin=manifest(has_image=True, **security))
                 lines += seen(cluster, f"{OF_POD} /data /image/t/*; mkdir /image/x || echo refused")
     assert found[1] == found[0]
-    assert {"/files/token 1000:0 600", "/sub 0:2000 2777", "refused"} < set(
-        found[0]
-    )
+    assert {"/files/token 1000:0 600", "/sub 0:2000 2777", "refused"} < set(found[0])
 
 
 def test_owners_survive_copies_between_all_modes(stack):

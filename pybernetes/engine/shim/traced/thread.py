@@ -140,13 +140,13 @@ class Thread:
 
     def load_call(self) -> int:
         """Read the call at which the thread is stopped, and return its number."""
-        ptrace(GETREGSET, self.tid, GENERAL_REGISTERS, _REGISTERS)
+        self._transfer(GETREGSET)
         self._saved, self.arguments = bytes(_register_bytes), _arguments_in(_registers)
         return int(_registers[CPU.number])
 
     def result(self) -> int:
         """Return the result of the call from which the thread is returning."""
-        ptrace(GETREGSET, self.tid, GENERAL_REGISTERS, _REGISTERS)
+        self._transfer(GETREGSET)
         return int(_registers[CPU.result])
 
     def change_call(self, arguments: Mapping[int, int], number: int | None = None) -> None:
@@ -175,11 +175,15 @@ class Thread:
 
     def _set_registers(self, number: int | None) -> None:
         if number is not None and MACHINE == "aarch64":
-            _number.value = number
+            _number.value, _NUMBER[1] = number, ctypes.sizeof(_number)
             ptrace(SETREGSET, self.tid, ARM_SYSTEM_CALL, _NUMBER)
         elif number is not None:
             _registers[CPU.number] = number
-        ptrace(SETREGSET, self.tid, GENERAL_REGISTERS, _REGISTERS)
+        self._transfer(SETREGSET)
+
+    def _transfer(self, request: int) -> None:
+        _REGISTERS[1] = len(_register_bytes)  # gVisor overwrites it
+        ptrace(request, self.tid, GENERAL_REGISTERS, _REGISTERS)
 
     def read(self, address: int, size: int) -> bytes:
         """Read its memory. Raises OSError."""
