@@ -180,6 +180,13 @@ print([x.split()[4:6] for x in open("/proc/self/mountinfo") if "/volume" in x])
     assert container.run("os.chdir('/c'); print(attempt(os.mkdir, 'z'))") == "EROFS"
 
 
+def test_a_descriptor_stays_in_its_volume_on_the_hosts_files(container: Container) -> None:
+    mount = {"source": str(container.layer), "target": "/volume", "read_only": True}
+    container.spec |= {"layers": [], "mounts": [mount]}
+    code = "print(attempt(os.mkdir, 'x', dir_fd=os.open('/volume', os.O_DIRECTORY)))"
+    assert container.run(code) == "EROFS"
+
+
 def test_a_port_that_the_host_has_taken_is_diverted(container: Container, tmp_path: Path) -> None:
     container.spec |= {"ip": "127.250.1.2", "diverted_ports": f"{tmp_path}/diverted"}
     with socket.create_server(("", 0)) as taken:

@@ -7,6 +7,7 @@ node's user that has no record, such as one of a `hostPath`, belongs to whoever 
 import errno
 import os
 import stat
+from contextlib import suppress
 from typing import NamedTuple
 
 from pybernetes.linux import ownership_records
@@ -77,5 +78,7 @@ def claim(host: bytes, user: Credentials, directory: File) -> None:
     """Record who has created a file in a directory."""
     is_inherited = directory.info.st_mode & stat.S_ISGID
     gid = directory.seen_by(user).gid if is_inherited else user.gids.files
-    mode = os.stat(host).st_mode
-    ownership_records.write(host, Record(user.uids.files, gid, mode), mode)
+    # Another process has removed it, or its file system gives every file to one owner.
+    with suppress(FileNotFoundError, PermissionError):
+        mode = os.stat(host).st_mode
+        ownership_records.write(host, Record(user.uids.files, gid, mode), mode)

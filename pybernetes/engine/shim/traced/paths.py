@@ -4,7 +4,6 @@ import errno
 import os
 import stat
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -106,8 +105,7 @@ def _make(name: Name, root: Root, thread: Thread) -> Action:
 
     def record(result: int) -> int:
         if result == 0:
-            with suppress(FileNotFoundError):  # another process has removed it
-                claim(file.host, thread.credentials, directory)
+            claim(file.host, thread.credentials, directory)
         return result
 
     return Rewrite(arguments, record)

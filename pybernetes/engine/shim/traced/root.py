@@ -135,11 +135,13 @@ class Root:
         is_deep = len(host) > PATH_BYTES_MAX - 2 * NAME_BYTES_MAX
         if is_deep or host.endswith(DELETED) or not host.startswith(b"/"):
             return link
-        if descriptor in mounts:
-            return self.in_container(host, mounts[descriptor])
-        return self.in_container(
-            host, *(() if descriptor == AT_FDCWD else reversed(mounts.values()))
+        # A duplicate was most likely opened last. The root may have all of the host's files.
+        likely = (
+            [mounts[descriptor]]
+            if descriptor in mounts
+            else filter(None, reversed(mounts.values()))
         )
+        return self.in_container(host, *likely)
 
     def resolve(
         self,

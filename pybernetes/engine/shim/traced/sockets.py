@@ -142,17 +142,10 @@ class Sockets:
                 thread.write(thread.arguments[1] + MESSAGE.size, LENGTH.pack(result))
             return min(result, 1)
 
-        message = (
-            address or 0,
-            len(address),
-            *vector,
-            real if real != control else control_at,
-            control_size,
-        )
-        flags = thread.arguments[2 + is_batch]
-        return Rewrite(
-            {1: [*message], 2: flags}, count if is_batch else None, CPU.numbers["sendmsg"]
-        )
+        message: list[int | bytes] = [address or 0, len(address), *vector]
+        message += [control_at if real == control else real, control_size]
+        flags, after = thread.arguments[2 + is_batch], count if is_batch else None
+        return Rewrite({1: message, 2: flags}, after, CPU.numbers["sendmsg"])
 
     def _destination(self, thread: Thread, given: bytes) -> bytes:
         if _family(address := given) == AF_UNIX:
