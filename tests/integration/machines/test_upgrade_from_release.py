@@ -16,6 +16,8 @@ import yaml
 
 from pybernetes.operations.activity import REPORT
 from tests.support.gvisor import AS_NOBODY
+from tests.support.image_layers import archive as image_archive
+from tests.support.image_layers import busybox, folder, layer
 from tests.support.machines.clusters import (
     IMAGE,
     RUNTIME,
@@ -375,6 +377,46 @@ def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, m
         machine.kubectl("patch", "pod/old", "-p", '{"spec": {"activeDeadlineSeconds": 1}}')
         machine.kubectl("wait", "pod/old", "--for=jsonpath={..terminated.exitCode}=7")
         machine.run(*prefix, machine.bin / "pybernetes", "down", "--purge")
+
+
+def test_a_traced_releases_volume_and_image_still_belong_to_their_pod(lab, install):
+    machine, old = lab.add("one"), install(SIXTH) / "pybernetes"
+    script = "umask 77; busybox mkdir -p /data/d; echo x >>/data/d/f; echo >/own/f; cat /data/d/f"
+    main = {"name": "main", "image": IMAGE, "command": ["sleep", "3600"]}
+    pod = {
+        "containers": [{**main, "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "old"}}],
+        "securityContext": {"runAsUser": 999, "fsGroup": 2000},
+        "terminationGracePeriodSeconds": 0,
+    }
+    pvc = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    with rootless_user() as user:
+        prefix = (*IMITATED, *AS_NOBODY, *user.prefix[user.prefix.index("env") :])
+        machine.kubeconfig, saved = user.home / "data/kubeconfig", user.home / "saved.tar"
+        layers = busybox(), layer(folder("own", 0o700, 999))
+        (image := user.home / "image.tar").write_bytes(
+            image_archive(IMAGE, *layers, Env=["PATH=/bin"])
+        )
+
+        def lines():
+            until(
+                lambda: machine.attempt("kubectl", "exec", "old", "--", "sh", "-c", ":").returncode,
+                0,
+            )
+            return machine.kubectl("exec", "old", "--", "sh", "-ec", script).strip()
+
+        for command in (("up", "--images=always"), ("load", image)):
+            machine.run(*prefix, old, *command)
+        for kind, spec in (("PersistentVolumeClaim", pvc), ("Pod", pod)):
+            tree = {"apiVersion": "v1", "kind": kind, "metadata": {"name": "old"}, "spec": spec}
+            create(machine, json.dumps(tree))
+        assert lines() == "x"
+        for command in (("save", saved), ("down",)):
+            machine.run(*prefix, old, *command)
+        for flags in ((), ("--from", saved)):
+            machine.run(*prefix, machine.bin / "pybernetes", "up", *flags)
+            assert lines() == "x\nx"
+            machine.run(*prefix, machine.bin / "pybernetes", "down", "--purge")
 
 
 def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
