@@ -205,6 +205,16 @@ print(*server.getsockname())
     assert ports.real("127.250.1.2", port, is_tcp=False) == ports.real("127.0.0.1", port) == port
 
 
+def test_a_socket_for_the_cluster_has_the_containers_ip(container: Container) -> None:
+    container.spec["ip"] = "127.250.1.2"
+    code = """
+for host in ("127.96.0.1", "127.0.0.1"):
+    (client := socket.socket(type=socket.SOCK_DGRAM)).connect((host, 6379))
+    print(client.getsockname()[0], socket.create_server(("", 0)).getsockname()[0])
+"""
+    assert container.run(code).split() == ["127.250.1.2", "0.0.0.0", "127.0.0.1", "0.0.0.0"]
+
+
 def test_a_server_for_only_ipv6_is_reached_on_localhost(container: Container) -> None:
     if attempt(
         sys.executable, "-c", "import socket; socket.socket(10).bind(('::1', 0))"

@@ -19,7 +19,7 @@ from functools import partial
 from socket import AF_INET, AF_INET6, AF_UNIX, inet_aton, inet_ntoa, socket
 from typing import NamedTuple
 
-from pybernetes.linux.high_ports import Ports
+from pybernetes.linux.high_ports import Ports, is_clusters
 
 from ...spec import Spec
 from .files import OWN_UID
@@ -81,8 +81,8 @@ class Sockets:
         """Return the handlers by the names of their calls."""
         return {
             "bind": self._bind,
-            "connect": partial(self._send, 1),
-            "sendto": partial(self._send, 4),
+            "connect": self._connect,
+            "sendto": self._sendto,
             "sendmsg": partial(self._send_messages, is_batch=False),
             "sendmmsg": partial(self._send_messages, is_batch=True),
             "getsockname": partial(self._receive, 1, is_own=True),
@@ -121,11 +121,19 @@ class Sockets:
 
         return None if address == given else Rewrite({1: address}, record)
 
-    def _send(self, index: int, thread: Thread) -> Action:
-        if not thread.arguments[index]:
+    def _connect(self, thread: Thread) -> Action:
+        """First try to bind the container's IP: programs learn it from a connected socket."""
+        given = _read(thread, *thread.arguments[1:3])
+        if thread.attempt or not (self._is_own and is_clusters(_host(given))):
+            return _with_address(1, given, self._destination(thread, given))
+        source = _with_ip(given[:2] + bytes(2) + given[4:], self._ip)
+        return Rewrite({1: source}, lambda _result: None, CPU.numbers["bind"])
+
+    def _sendto(self, thread: Thread) -> Action:
+        if not thread.arguments[4]:
             return None
-        given = _read(thread, *thread.arguments[index : index + 2])
-        return _with_address(index, given, self._destination(thread, given))
+        given = _read(thread, *thread.arguments[4:6])
+        return _with_address(4, given, self._destination(thread, given))
 
     def _send_messages(self, thread: Thread, *, is_batch: bool) -> Action:
         """Of a batch with addresses, send only the first; the program then sends the others."""

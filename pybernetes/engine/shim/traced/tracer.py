@@ -244,10 +244,12 @@ class Tracer:
             action = handler(thread) if handler else None
             if isinstance(action, Rewrite) and (action.arguments or action.after):
                 self._rewrite(thread, action)
+                return
         except OSError as error:
             action = -(error.errno or errno.EIO)
         except (OverflowError, ValueError):  # an address or a path that no call accepts
             action = -errno.EFAULT
+        thread.attempt = 0
         if isinstance(action, int):
             thread.release()
             thread.skip_call(action)
