@@ -215,6 +215,17 @@ for host in ("127.96.0.1", "127.0.0.1"):
     assert container.run(code).split() == ["127.250.1.2", "0.0.0.0", "127.0.0.1", "0.0.0.0"]
 
 
+def test_a_port_of_an_earlier_server_can_be_chosen_again(container: Container) -> None:
+    container.spec["ip"] = "127.250.1.2"
+    code = """
+server = socket.create_server(("127.0.0.1", 0))
+ports = {x[9]: int(x[1][-4:], 16) for x in [*map(str.split, open("/proc/net/tcp"))][1:]}
+socket.create_server(("", ports[str(os.stat(server.fileno()).st_ino)])).close()
+print(socket.socket().connect_ex(server.getsockname()))
+"""
+    assert container.run(code) == "0"
+
+
 def test_a_server_for_only_ipv6_is_reached_on_localhost(container: Container) -> None:
     if attempt(
         sys.executable, "-c", "import socket; socket.socket(10).bind(('::1', 0))"

@@ -40,6 +40,8 @@ LOCALHOST_OFFSET = 160
 """Subtracted from the second byte of the IP, which gives a range that no cluster chooses."""
 IPV6_ONLY = "-6"
 """Ends the name of the symlink to the real port of such a server."""
+ANY_PORT = b"0"
+"""Stands for the peer of a socket whose port the kernel has chosen."""
 ALIAS = re.compile(rb"(/proc/\d+/fd/\d+)(/[^/]+)")
 ALIASES_MAX, REMEMBERED_MAX = 256, 4096
 LENGTH = struct.Struct("I")
@@ -97,6 +99,8 @@ class Sockets:
         family, port = _family(given), _port(given)
         if family == AF_UNIX:
             return _with_address(1, given, self._unix(thread, given, is_new=True))
+        if self._is_own and family in HOSTS and not port:
+            self._remember(thread, ANY_PORT, given)
         if is_moved := self._is_for_container(given):
             address = _with_ip(given, self._ip if given[HOSTS[family]] in ANY else self._localhost)
         suffix = _suffix(thread)
@@ -216,6 +220,10 @@ class Sockets:
                 shown = _with_ip(shown, LOCALHOST[0])
             if self._asked:
                 key = _inode(thread), b"" if is_own else _key(real)
+                if is_own and self._asked.pop((key[0], ANY_PORT), None):
+                    for suffix in ("", IPV6_ONLY):  # an earlier server may have had this port
+                        with suppress(FileNotFoundError):
+                            os.unlink(f"{self._directory}/{_port(real)}{_suffix(thread)}{suffix}")
                 shown = self._asked.get(key, shown).ljust(size, b"\0")[:size]
         if shown != real:
             thread.write(place, shown[:room])
