@@ -220,7 +220,8 @@ class Sockets:
                 shown = _with_ip(shown, LOCALHOST[0])
             if self._asked:
                 key = _inode(thread), b"" if is_own else _key(real)
-                if is_own and self._asked.pop((key[0], ANY_PORT), None):
+                if is_own and (key[0], ANY_PORT) in self._asked:
+                    del self._asked[key[0], ANY_PORT]
                     for suffix in ("", IPV6_ONLY):  # an earlier server may have had this port
                         with suppress(FileNotFoundError):
                             os.unlink(f"{self._directory}/{_port(real)}{_suffix(thread)}{suffix}")
