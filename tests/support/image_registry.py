@@ -79,6 +79,7 @@ class ImageRegistry(HttpServer):
 class _Handler(Handler):
     owner: ImageRegistry
     protocol_version = "HTTP/1.1"
+    default_request_version = "HTTP/1.0"  # containerd gives up TLS only if it gets a status line
 
     def do_GET(self) -> None:
         """Serve a token, manifest or blob."""

@@ -23,6 +23,8 @@ from pybernetes.primitives.dataclass import dataclass
 SKIP_PREFIX = "missing: "
 PROBE_S = 60.0
 DEBIAN_GOPATH = Path("/usr/share/gocode")
+BUILDKIT = os.environ.get("BUILDKIT", "")
+"""The directory into which tools/fetch-buildkit.sh has unpacked a recent Docker Engine."""
 CNI_PLUGINS = Path("/usr/lib/cni")
 POSTGRESQL = Path("/usr/lib/postgresql")
 GRPC_JS = Path(__file__).parents[2] / "examples/grpc/node/node_modules/@grpc/grpc-js"
@@ -184,6 +186,12 @@ REQUIREMENTS = {
         required_in_ci=False,
     ),
     "actionlint": Requirement(advice="install actionlint", required_in_ci=False),
+    "buildkit": Requirement(
+        advice="run `tools/fetch-buildkit.sh DIRECTORY`, and set BUILDKIT to it",
+        check=lambda: bool(BUILDKIT) and os.path.exists(f"{BUILDKIT}/usr/sbin/dockerd"),
+        implies=("containerd", "ip", "namespaces"),
+        required_in_ci=bool(BUILDKIT),
+    ),
     "coredns": Requirement(advice="install coredns", required_in_ci=False),
     "docker-compose": Requirement(advice="install Docker Compose 2", required_in_ci=False),
     "minio": Requirement(advice="install minio-server", required_in_ci=False),

@@ -1,0 +1,1 @@
+"""Builds generated Dockerfiles with BuildKit and with `pybernetes build`, and compares them."""
