@@ -15,7 +15,7 @@ def add_command(commands: Commands) -> None:
     help = "Remove images from a cluster. Running containers are not affected."
     remove = steps.add_for_cluster("remove", _remove, help, is_nested=True)
     remove.add_argument("images", nargs="+", metavar="NAME|ID", help="an ID stands for all names")
-    help = "Free the layers that none of your clusters has. This needs no cluster."
+    help = "Free the build cache, and the layers of no cluster. This needs no cluster."
     prune = steps.add_for_cluster("prune", _prune, help, is_nested=True)
     help = "first remove the cluster's images that no running container uses, even loaded ones"
     prune.add_argument("--all", action="store_true", help=help)
@@ -36,7 +36,8 @@ def _images(arguments: argparse.Namespace) -> int:
     space = space_of(spec)
     print(
         f"{_size(space.total_bytes)} in {space.directory}: {_size(space.cluster_bytes)} for this"
-        f" cluster, {_size(space.unreferenced_bytes)} for no cluster",
+        f" cluster, {_size(space.unreferenced_bytes)} for no cluster,"
+        f" {_size(space.build_cache_bytes)} for the build cache",
         file=sys.stderr,  # scripts read the table
     )
     return 0

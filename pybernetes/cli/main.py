@@ -20,7 +20,7 @@ from .arguments import Commands, NotRunningError, data_dir, follow_kubeconfig, o
 from .parser import Parser
 
 GROUPS = {
-    "run a cluster": ("up", "down", "list", "env", "kubeconfig", "load", "images", "save"),
+    "run a cluster": ("up", "down", "list", "env", "kubeconfig", "build", "load", "images", "save"),
     "find problems": ("status", "why", "logs", "console", "doctor", "monitoring"),
     "test applications and operators": ("kind", "envtest", "explore", "chaos"),
     "add and remove machines": ("token", "join", "leave", "remove"),
@@ -42,7 +42,7 @@ READ_ONLY = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", 
 """The commands that may take their cluster from the kubeconfig. All others never guess."""
 LINUX_ONLY = (
     *("load", "images", "save", "monitoring", "chaos", "token", "join", "leave", "remove"),
-    *("backup", "restore", "recover", "install", "uninstall"),
+    *("build", "backup", "restore", "recover", "install", "uninstall"),
 )
 """Elsewhere, these commands work only on a cluster in Docker."""
 ACTIVITIES = {

@@ -67,6 +67,8 @@ class Spec(NamedTuple):
     stop_signal: str = ""
     runs_once: bool = False
     """The record of its start has to outlast a power loss."""
+    builder: int = 0
+    """The PID of a build. It ends with that process, and leaves a whole layer in scratch/upper."""
 
     # --- its user ---
     user: str = ""

@@ -5,7 +5,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,8 +13,9 @@ from tempfile import TemporaryDirectory
 from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.engine.build.cache import Cache
 from pybernetes.engine.core.manifests import ImageError
-from pybernetes.engine.core.references import parse
+from pybernetes.engine.core.references import DIGEST, parse
 from pybernetes.engine.images import load, location
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
@@ -39,6 +40,8 @@ class Space:
     total_bytes: int
     cluster_bytes: int
     unreferenced_bytes: int
+    build_cache_bytes: int
+    """The cache mounts, and the layers that only the build cache has."""
 
 
 def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool = True) -> list[str]:
@@ -46,18 +49,11 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
 
     `name` is for an image that has none. Raises ClusterError.
     """
-    runtime = runtime_of(spec)
-    if runtime == "docker":
-        _require_docker()
-        if _engine_has_image("docker", source):
-            return _tagged([source], name)
+    runtime = require_images(spec)
+    if runtime == "docker" and _engine_has_image("docker", source):
+        return _tagged([source], name)
     if runtime == "cri" and name:
         raise ClusterError("--as is not supported with the cri runtime; use `ctr images tag`")
-    if runtime == "process" and spec.images == "never":
-        raise ClusterError(
-            "this cluster uses no images; to enable them, run `pybernetes down`, then"
-            " `pybernetes up --images=auto`"
-        )
     with _archive(source, may_be_file=may_be_file) as archive:
         match runtime:
             case "docker":
@@ -65,12 +61,39 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
                 return _tagged([line.partition(": ")[2] for line in output.splitlines()], name)
             case "cri":
                 return _import_with_ctr(spec.cri_socket, archive)
-            case "process":
-                try:
-                    return _unpack(spec, archive, name)
-                except ImageError as error:
-                    raise ClusterError(f"{source}: {error}") from error
-    raise ClusterError(f"nodes of runtime {runtime} have no images")
+        try:
+            return _unpack(spec, archive, name)
+        except ImageError as error:
+            raise ClusterError(f"{source}: {error}") from error
+
+
+def require_images(spec: ClusterSpec) -> str:
+    """Return the nodes' runtime. Raises ClusterError if this shell cannot give it images."""
+    if (runtime := runtime_of(spec)) not in ("docker", "cri", "process"):
+        raise ClusterError(f"nodes of runtime {runtime} have no images")
+    if runtime == "docker":
+        _require_docker()
+    if runtime == "process" and spec.images == "never":
+        raise ClusterError(
+            "this cluster uses no images; to enable them, run `pybernetes down`, then"
+            " `pybernetes up --images=auto`"
+        )
+    return runtime
+
+
+def saved_by_runtime(
+    spec: ClusterSpec, runtime: str, name: str
+) -> tuple[str, Callable[[Path], object]] | None:
+    """Return the ID of an image of Docker or containerd, and a function that saves it."""
+    if runtime == "docker":
+        if not _engine_has_image("docker", name):
+            return None
+        id = _run("docker", "image", "inspect", "--format={{.Id}}", "--", name).strip()
+        return id, lambda path: _run("docker", "image", "save", "--output", str(path), id)
+    command = _ctr(spec.cri_socket)
+    if not (digest := DIGEST.search(_run(*command, "list", f'name=="{name}"'))):
+        return None
+    return digest[0], lambda path: _run(*command, "export", str(path), name)
 
 
 def images_of(spec: ClusterSpec) -> list[ImageEntry]:
@@ -83,8 +106,10 @@ def space_of(spec: ClusterSpec) -> Space:
     store = _store_of(spec)
     sizes, referenced = store.layers.sizes()
     own = {layer for each in store.images() for layer in each.image.layers}
-    totals = (sum(sizes.get(each, 0) for each in names) for names in (own, {*sizes} - referenced))
-    return Space(store.layers.path, sum(sizes.values()), *totals)
+    cached, mounts = store.layers.of_builds(), sum(Cache(store.layers).mount_sizes().values())
+    groups = (own, {*sizes} - referenced - cached, cached - referenced)
+    *totals, built = (sum(sizes.get(each, 0) for each in names) for names in groups)
+    return Space(store.layers.path, sum(sizes.values()) + mounts, *totals, built + mounts)
 
 
 def remove_images(spec: ClusterSpec, references: Sequence[str]) -> Iterator[str]:
@@ -108,9 +133,9 @@ def remove_images(spec: ClusterSpec, references: Sequence[str]) -> Iterator[str]
 
 
 def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
-    """Remove a cluster's unused nameless images, and the layers of no cluster; return the bytes.
+    """Remove a cluster's unused nameless images, the layers of no cluster, and the build cache.
 
-    `with_names` also removes its unused images that have a name.
+    Return the freed bytes. `with_names` also removes its unused images that have a name.
     """
     store = Store(spec.image_store) if spec and (spec.image_store / "names").exists() else None
     stores = {}
@@ -126,9 +151,12 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
         store.remove_nameless()
         for entry in list(store.images()) if with_names else ():
             store.remove(entry.image.id)
+    mounts = 0
     for each in stores.values():
         each.sweep(keep_bytes=0)
-    return sum(
+        mounts += Cache(each).trim_mounts(keep_bytes=0)
+        Cache(each).trim_records(steps_max=0)
+    return mounts + sum(
         size
         for each, sizes in before
         for name, size in sizes.items()
@@ -182,9 +210,13 @@ def _require_docker() -> None:
         raise ClusterError(f"this cluster's images are kept by Docker: {restriction}")
 
 
+def _ctr(socket: str) -> tuple[str, ...]:
+    return "ctr", "-a", socket.removeprefix("unix://"), "-n", "k8s.io", "images"
+
+
 def _import_with_ctr(socket: str, archive: Path) -> list[str]:
     """Import into containerd. Since 2.0, `ctr` prints whole names only with `--local`."""
-    command = ("ctr", "-a", socket.removeprefix("unix://"), "-n", "k8s.io", "images", "import")
+    command = (*_ctr(socket), "import")
     flags = ["--local"] if "--local" in _run(*command, "--help") else []  # 1.6 lacks it
     output = _run(*command, *flags, str(archive))
     return [line.split()[1] for line in output.splitlines() if "unpacking" in line]

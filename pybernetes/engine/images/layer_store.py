@@ -7,6 +7,7 @@
 - `seals/LAYER`: its `Seal`. Up to version 0.3.0 there were none, and names had no `kind`
 - `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
+- `builds/`: the build cache (`build/cache.py`), whose layers expire like those of no cluster
 
 Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
 requires an exclusive lock. There are no reference counts that a crash could corrupt.
@@ -19,7 +20,7 @@ import json
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,7 @@ from .seals import Seal
 
 REMOVED = "removed-"
 """The name prefix of directories in `making/` that are being removed."""
+BUILDS = "builds"
 COPY = re.compile(r".+-\d+-\d+")
 CACHE_BYTES_MAX = 10 * 10**9
 """How much is kept of the layers that no cluster refers to."""
@@ -141,6 +143,16 @@ class LayerStore:
         self.abandon(path, descriptor)
         return None if exists else self.begin(layer)
 
+    @contextmanager
+    def temporary(self) -> Iterator[tuple[Path, int]]:
+        """Yield an empty directory and its lock descriptor. After a crash, `sweep` removes it."""
+        while (started := self.begin(f"temporary-{os.urandom(8).hex()}")) is None:
+            pass  # a sweep has locked it first
+        try:
+            yield started
+        finally:
+            self.abandon(*started)
+
     def abandon(self, path: Path, descriptor: int) -> None:
         """Remove a staging directory and release its lock."""
         try:
@@ -238,13 +250,17 @@ class LayerStore:
     def sweep(self, released: Collection[str] = (), *, keep_bytes: int = CACHE_BYTES_MAX) -> None:
         """Remove unfinished work, and layers that are unreferenced and unlocked; this may be slow.
 
-        A shared store keeps `keep_bytes` of them for later clusters, but none that is `released`.
+        It keeps `keep_bytes` of them: those of the build cache, and in a shared store also the
+        others, for later clusters, unless they are `released`.
         """
 
         def choose(unreferenced: set[str]) -> set[str]:
-            if not (self.is_shared and keep_bytes):
+            if not (unreferenced and keep_bytes):
                 return unreferenced
-            unwanted = {each for each in unreferenced if each in released or COPY.fullmatch(each)}
+            others = unreferenced - self.of_builds()
+            unwanted = {
+                x for x in others if x in released or COPY.fullmatch(x) or not self.is_shared
+            }
             cached = filter(None, map(self._cached, unreferenced - unwanted))
             return unwanted | surplus_layers(cached, keep_bytes)
 
@@ -263,6 +279,11 @@ class LayerStore:
                     errors.append(error)
         if errors:
             raise errors[0]
+
+    def of_builds(self) -> set[str]:
+        """Return the layers that the build cache names."""
+        directories = (self.path / BUILDS / each for each in ("images", "steps"))
+        return {x for each in directories for record in records(each) for x in record["layers"]}
 
     def _referenced(self) -> set[str]:
         """Return the layers of all clusters' images, and forget the clusters that are gone."""

@@ -7,11 +7,10 @@ import shutil
 import socket
 import stat
 import sys
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
 from contextlib import ExitStack, aclosing, closing, suppress
 from functools import cache, partial
 from importlib.util import find_spec
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -35,13 +34,14 @@ DOWNLOADS = 3
 """Concurrent downloads per image, as in Docker."""
 POLL_INTERVAL_S = 0.1
 """Poll interval while another process unpacks a layer; flock has no notification."""
-PIECES_MAX = 32
-"""How many headers and chunks of a layer a thread packs at once."""
+CHUNK_BYTES = 1 << 20
+"""How much of a layer a thread packs at once."""
 FREE_BYTES_MIN = 256 << 20
 """Disk space that unpacking a layer must leave free."""
 
 Content = Callable[[Blob], AsyncGenerator[bytes, None]]
 """Yields a blob's data in chunks."""
+Pieces = Generator[bytes, None, None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +63,7 @@ async def ensure(
     They stay locked until `locks` is closed. Raises ImageError.
     """
     if not blobs:
-        await _ensure_layer(store, EMPTY_LAYER, lambda *_: asyncio.sleep(0), locks)
-        return (EMPTY_LAYER,)
+        return await ensure_empty(store, locks)
     names = tuple(map(layer_name, layer_names(diff_ids)))
     semaphore = asyncio.Semaphore(DOWNLOADS)
     last: asyncio.Task[None] | None = None
@@ -77,6 +76,12 @@ async def ensure(
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None  # the others failed the same way or were cancelled
     return names[::-1]
+
+
+async def ensure_empty(store: Store, locks: ExitStack) -> tuple[str, ...]:
+    """Like `ensure`, for an image without layers."""
+    await _ensure_layer(store, EMPTY_LAYER, lambda *_: asyncio.sleep(0), locks)
+    return (EMPTY_LAYER,)
 
 
 async def ensure_copy(store: Store, layer: str, owner: Ids, locks: ExitStack) -> Path:
@@ -95,13 +100,46 @@ async def ensure_real(store: Store, names: Sequence[str], locks: ExitStack) -> t
     The copies get names of their own, because they lack devices and the owners of symlinks.
     """
 
-    async def content(blob: Blob) -> AsyncGenerator[bytes, None]:
-        with closing(packed(store.layer(blob.digest))) as pieces:
-            while chunk := await in_thread(b"".join, islice(pieces, PIECES_MAX)):
-                yield chunk
+    def content(blob: Blob) -> AsyncGenerator[bytes, None]:
+        return streamed(packed(store.layer(blob.digest)))
 
     ids = [f"recorded-{digest_of(each.encode())}" for each in reversed(names)]
     return await ensure(store, [Blob(each, 0) for each in reversed(names)], ids, content, locks)
+
+
+async def create(
+    store: Store, tar: Pieces, lower: Sequence[str], diff_ids: Sequence[str], locks: ExitStack
+) -> tuple[str, Blob]:
+    """Store a new layer on top of an image's; return its name, and its digest and size.
+
+    It stays locked until `locks` is closed. Raises ImageError.
+    """
+    with store.layers.temporary() as (unpacked, lock):
+        report = await unpack(unpacked, lock, streamed(tar))
+        await in_thread(_inherit_all, unpacked, [*map(store.layer, lower)], report["implied"])
+
+        async def fill(directory: Path, _lock: int) -> None:
+            shutil.copystat(unpacked, directory)  # for its xattrs
+            for each in os.listdir(unpacked):
+                (unpacked / each).rename(directory / each)
+
+        name = layer_name(layer_names([*diff_ids, report["diff_id"]])[-1])
+        await _ensure_layer(store, name, fill, locks)
+    return name, Blob(report["diff_id"], report["size"])
+
+
+async def streamed(pieces: Pieces) -> AsyncGenerator[bytes, None]:
+    """Yield in chunks what a blocking generator yields."""
+
+    def take() -> bytes:
+        chunk = bytearray()
+        while len(chunk) < CHUNK_BYTES and (piece := next(pieces, None)) is not None:
+            chunk += piece
+        return bytes(chunk)
+
+    with closing(pieces):
+        while chunk := await in_thread(take):
+            yield chunk
 
 
 async def _fill(
@@ -115,12 +153,15 @@ async def _fill(
 ) -> None:
     """Unpack a layer, and complete it after the one `below`."""
     async with semaphore:
-        implied = await _unpack(store, layer, directory, lock, content)
+        report = await unpack(directory, lock, content(layer.blob), f"layer {layer.blob.digest}: ")
+    for expected, key in ((layer.blob.digest, "digest"), (layer.diff_id, "diff_id")):
+        if expected.startswith("sha256:") and expected != report[key]:
+            raise ImageError(f"layer {expected} has the wrong digest {report[key]}")
     if below is not None:
         await asyncio.wait([below])
         below.result()
     lower = [store.layer(name) for name in layer.lower_layers]
-    await in_thread(_inherit_all, directory, lower, implied)
+    await in_thread(_inherit_all, directory, lower, report["implied"])
 
 
 async def _ensure_layer(
@@ -155,10 +196,10 @@ async def _ensure_layer(
             await in_thread(store.layers.abandon, *pending[0])
 
 
-async def _unpack(
-    store: Store, layer: Layer, directory: Path, lock: int, content: Content
-) -> list[str]:
-    """Unpack a layer while downloading it; return its implicit parent directories.
+async def unpack(
+    directory: Path, lock: int, tar: AsyncGenerator[bytes, None], prefix: str = ""
+) -> dict[str, Any]:
+    """Unpack a layer while it arrives; return the unpacker's report. `prefix` is for errors.
 
     The child process inherits the lock, so no new attempt starts while it still writes.
     """
@@ -178,7 +219,7 @@ async def _unpack(
         assert child.stdout is not None
         try:
             with suppress(ConnectionError):  # the child has exited and reports why
-                async with aclosing(content(layer.blob)) as chunks:
+                async with aclosing(tar) as chunks:
                     async for chunk in chunks:
                         await asyncio.get_running_loop().sock_sendall(parent_socket, chunk)
             parent_socket.shutdown(socket.SHUT_WR)
@@ -189,17 +230,8 @@ async def _unpack(
                 child.kill()
                 await child.wait()
     if code != 0:
-        raise ImageError(
-            f"layer {layer.blob.digest}: {output or f'unpacking it ended with {code}'}"
-        )
-    report: dict[str, Any] = json.loads(output)
-    for expected, actual in (
-        (layer.blob.digest, report["digest"]),
-        (layer.diff_id, report["diff_id"]),
-    ):
-        if expected.startswith("sha256:") and expected != actual:
-            raise ImageError(f"layer {expected} has the wrong digest {actual}")
-    return list(report["implied"])
+        raise ImageError(prefix + (output or f"unpacking it ended with {code}"))
+    return dict(json.loads(output))
 
 
 @cache

@@ -7,9 +7,10 @@ from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ..host import recorded_trees, trees
+from ..host import recorded_trees, recording, trees
 from .layer_store import is_recorded
-from .unpack import OPAQUE, OVERLAY_XATTRS, WHITEOUT, XATTR
+from .merged import OPAQUE, WHITEOUT
+from .unpack import OVERLAY_XATTRS, XATTR
 
 TYPES: Final = {
     stat.S_IFREG: tarfile.REGTYPE,
@@ -24,7 +25,8 @@ TYPES: Final = {
 def packed(layer: Path) -> Generator[bytes, None, None]:
     """Yield the tar archive of a layer, with the owners that its containers see."""
     records = trees.read(layer, names := os.listdir(layer))
-    yield from as_tar(recorded_trees.as_seen(records, names) if is_recorded(layer) else records)
+    has_records = recording.is_on() or is_recorded(layer)
+    yield from as_tar(recorded_trees.as_seen(records, names) if has_records else records)
 
 
 def as_tar(records: Iterable[trees.Record]) -> Iterator[bytes]:
@@ -51,6 +53,8 @@ def _headers(entry: trees.Entry, path: list[str], linked: dict[int, str]) -> lis
     overlay = {k.rpartition(".")[2]: v for k, v in xattrs.items() if k.startswith(OVERLAY_XATTRS)}
     if "whiteout" in overlay or (stat.S_ISCHR(entry.mode) and not entry.device):
         return [tarfile.TarInfo("/".join((*path[:-1], WHITEOUT + path[-1])))]
+    if stat.S_ISSOCK(entry.mode):  # tar has no type for it
+        return []
     info = tarfile.TarInfo("/".join(path))
     info.mode, info.uid, info.gid = stat.S_IMODE(entry.mode), entry.uid, entry.gid
     info.mtime = entry.times_ns[1] // 10**9

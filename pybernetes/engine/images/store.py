@@ -105,7 +105,11 @@ class Store:
             if shared is not None:
                 replace_file(self.path / "shared", os.fsencode(shared), fsync=False)
         with self.layers.exclusive():
-            self.layers.register(self.path / "images")
+            self.keep_layers()
+
+    def keep_layers(self) -> None:
+        """Keep the layers of its images in a shared store. The caller holds the store's lock."""
+        self.layers.register(self.path / "images")
 
     def _chosen(self) -> LayerStore | None:
         with suppress(FileNotFoundError):
@@ -153,7 +157,7 @@ class Store:
         """Record an image whose layers are present and locked. Tag it before unlocking them."""
         record = {"layers": [*image.layers], "size": image.size_bytes, "document": image.document}
         with self.layers.exclusive():
-            self.layers.register(self.path / "images")
+            self.keep_layers()
             _write(self._image(image.id), record)
         self.use(image)
 
@@ -233,6 +237,10 @@ class Store:
         """Forget the damaged images, since they keep their other layers; this may be slow."""
         for id in self._ids():
             self.find_intact(id)
+        self.forget_incomplete()
+
+    def forget_incomplete(self) -> None:
+        """Forget the images that have lost a layer."""
         with self.layers.exclusive():
             names = self._names()
             for id in self._ids():

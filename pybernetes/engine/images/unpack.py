@@ -2,7 +2,7 @@
 
 Started with a bare interpreter, and given a directory, its size limit, and whether to record
 owners for the tracer. Reads a tar archive, possibly compressed, from standard input. On success,
-prints JSON with the compressed and uncompressed digests, and the implicit parent directories.
+prints JSON with the compressed and uncompressed digests, the size, and the implicit directories.
 Otherwise prints the error and exits with 1.
 
 Paths in a layer may escape through `..` and symlinks, so it resolves them inside the directory, and
@@ -31,8 +31,10 @@ from pybernetes.linux.capabilities import DAC_OVERRIDE, FOWNER, FSETID, MKNOD, S
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.linux.ownership_records import PREFIX, Record
 
+from .merged import OPAQUE, WHITEOUT
+
 CHUNK = 1 << 20
-WHITEOUT, OPAQUE, RESERVED = ".wh.", ".wh..wh..opq", ".wh..wh."
+RESERVED = ".wh..wh."
 XATTR = "SCHILY.xattr."
 OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
 """Xattrs that overlayfs trusts; a layer must not set them."""
@@ -378,7 +380,8 @@ def unpack(directory: str, bytes_max: int, *, records: bool) -> dict[str, Any]:
         implied = {each.removeprefix(top) for each in layer.implied}
     while stream.read() or compressed.read():  # trailing data is part of the digest
         pass
-    return {"digest": compressed.digest(), "diff_id": stream.digest(), "implied": sorted(implied)}
+    digests = {"digest": compressed.digest(), "diff_id": stream.digest()}
+    return {**digests, "size": stream.at, "implied": sorted(implied)}
 
 
 def main(directory: str, bytes_max: str, records: str) -> int:

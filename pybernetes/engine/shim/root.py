@@ -143,13 +143,17 @@ def overlay(spec: Spec) -> None:
         try:
             mount_overlay(lower, f"{base}/root", flags, options, **upper)
         except OSError:  # not every file system can be an overlay's upper layer
+            if spec.builder:
+                raise
             mount_scratch(spec)
             mount_overlay(lower, f"{base}/root", flags, options, **upper)
 
 
 def overlay_options(spec: Spec) -> str:
     """Use `volatile`: a container's writes are not needed after a reboot, so skip syncing."""
-    return "volatile" if spec.mode.is_host_root else "volatile,userxattr"
+    if not spec.mode.is_host_root:
+        return "volatile,userxattr"
+    return "volatile,index=off,metacopy=off,redirect_dir=off" if spec.builder else "volatile"
 
 
 def mapped(path: str, work_dir: str, spec: Spec) -> str:

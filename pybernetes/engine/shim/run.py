@@ -7,6 +7,7 @@ import fcntl
 import gc
 import json
 import os
+import select
 import signal
 import socket
 from contextlib import suppress
@@ -49,6 +50,11 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     for descriptor in set(child_streams or ()):
         os.close(descriptor)
     exit_fd = exit_descriptor(pid)
+    if spec.builder:  # its exit counts as the container's
+        either = select.epoll()
+        for descriptor in (exit_fd, exit_descriptor(spec.builder)):
+            either.register(descriptor, select.EPOLLIN)
+        exit_fd = either.fileno()
     # Record the process before it execs, so that this client or the next can find it.
     record_start(directory, pid, started, boot)
     if spec.runs_once:  # the record must outlast a power loss

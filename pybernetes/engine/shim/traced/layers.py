@@ -4,7 +4,6 @@ The tracer replaces a link by a copy before the container changes the file. It k
 their inode numbers, which stay valid because the layers are locked. A process that has the file
 open would keep reading the link, so data files, such as logs, are copied from the start.
 No symlink is followed here.
-Source: kernel, Documentation/filesystems/overlayfs.rst; OCI image specification, layer.md.
 """
 
 import errno
@@ -23,10 +22,10 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import Record
 from pybernetes.primitives.cached import cached_property
 
+from ...images.merged import visible
 from .thread import failure
 
 DELETED = b" (deleted)"
-WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"
 CANNOT_LINK = (errno.EXDEV, errno.EMLINK, errno.EPERM)
 CODE = re.compile(
     r"^(/usr(/local)?|/opt/[^/]+)?/(s?bin|include|lib\w*|share)/|^/var/lib/(dpkg|rpm)/"
@@ -43,7 +42,7 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
     directories = [(top := f"{scratch}/root", layers)]
     for directory, sources in directories:  # which grows, so that shallow files are copied first
         os.mkdir(directory)
-        for name, found in _visible(sources).items():
+        for name, found in visible(sources).items():
             path, source = f"{directory}/{name}", found[0]
             if source.is_dir(follow_symlinks=False):
                 directories.append((path, [each.path for each in found]))
@@ -151,42 +150,3 @@ def _is_open(path: bytes) -> bool:
         fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         return False
     return True
-
-
-def _visible(sources: Sequence[str]) -> dict[str, list[os.DirEntry[str]]]:
-    """Return the entries of a directory in all layers: one file, or the directories to merge."""
-    visible: dict[str, list[os.DirEntry[str]]] = {}
-    hidden: set[str] = set()
-    for source in sources:
-        with os.scandir(source) as listing:
-            entries = list(listing)
-        for each in entries:
-            if each.name in hidden or each.name.startswith(WHITEOUT):
-                continue
-            if each.is_dir(follow_symlinks=False):
-                visible.setdefault(each.name, []).append(each)
-            else:
-                hidden.add(each.name)
-                if not _is_whiteout(each):
-                    visible.setdefault(each.name, [each])
-        marks = {each.name for each in entries if each.name.startswith(WHITEOUT)}
-        if OPAQUE in marks or _attribute(source, "opaque") == b"y":
-            break
-        hidden.update(each.removeprefix(WHITEOUT) for each in marks)
-    return visible
-
-
-def _is_whiteout(entry: os.DirEntry[str]) -> bool:
-    found = entry.stat(follow_symlinks=False)
-    if stat.S_ISREG(found.st_mode) and found.st_mode & stat.S_IRUSR and not found.st_size:
-        return bool(_attribute(entry.path, "whiteout"))
-    return stat.S_ISCHR(found.st_mode)
-
-
-def _attribute(path: str, name: str) -> bytes:
-    try:
-        return os.getxattr(path, f"user.overlay.{name}")
-    except OSError as error:
-        if error.errno not in (errno.ENODATA, errno.ENOTSUP):
-            raise
-        return b""

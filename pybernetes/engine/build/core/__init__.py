@@ -1,0 +1,1 @@
+"""What a Dockerfile means, without I/O."""

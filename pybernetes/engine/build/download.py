@@ -1,0 +1,40 @@
+"""Downloads the URL of an ADD instruction."""
+
+import hashlib
+import shutil
+from pathlib import Path
+
+import aiohttp
+
+from pybernetes.component.http_proxy import proxy_middleware
+from pybernetes.component.trust import client_context
+
+from ..images.layers import FREE_BYTES_MIN
+from ..images.registry import CONNECT_TIMEOUT_S, READ_TIMEOUT_S
+
+
+async def download(url: str, path: Path, checksum: str) -> None:
+    """Raises ValueError and OSError."""
+    digest, room_bytes = hashlib.sha256(), shutil.disk_usage(path.parent).free - FREE_BYTES_MIN
+    session = aiohttp.ClientSession(
+        timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT_S, sock_read=READ_TIMEOUT_S),
+        connector=aiohttp.TCPConnector(ssl=client_context()),
+        middlewares=(proxy_middleware,),
+        headers={"Accept-Encoding": "identity"},
+        auto_decompress=False,
+        requote_redirect_url=False,
+    )
+    try:
+        async with session, session.get(url) as response:
+            if not response.ok:
+                raise ValueError(f"the server responded with {response.status} {response.reason}")
+            with path.open("wb") as file:
+                async for chunk in response.content.iter_any():
+                    if file.tell() + len(chunk) > room_bytes:
+                        raise ValueError("not enough disk space for the download")
+                    digest.update(chunk)
+                    file.write(chunk)
+    except (aiohttp.ClientError, TimeoutError) as error:
+        raise ValueError(f"the download failed: {str(error) or type(error).__name__}") from error
+    if checksum and checksum != (actual := f"sha256:{digest.hexdigest()}"):
+        raise ValueError(f"the download has the checksum {actual}")

@@ -1,0 +1,215 @@
+"""Runs the command of a RUN instruction in a container, and leaves its changes as a layer."""
+
+import asyncio
+import os
+import stat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+from pybernetes.linux import ownership_records
+from pybernetes.linux.files import read_if_present
+from pybernetes.linux.mounting import MS, mount, unmount
+from pybernetes.linux.ownership_records import Record
+from pybernetes.linux.pids import gone
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.uninterrupted import finish, in_thread
+
+from .. import spec
+from ..client import Engine
+from ..container import Container
+from ..host import folders, recording, user_namespace
+from ..images import location
+from ..images.layers import POLL_INTERVAL_S
+from ..images.store import layer_name
+from ..logs import POLL_S, LogReader
+from ..stopping import stop
+from .cache import Cache, key_of
+from .changes import keep_changes
+from .core.steps import Mount, Run
+from .files import Tree, of_layers, resolve
+
+HOSTNAME = "pybernetes-build"
+CAPABILITIES = (0, 1, 3, 4, 5, 6, 7, 8, 10, 13, 18, 27, 29, 31)
+"""Docker's default set."""
+KERNEL_DIRECTORIES = ("dev", "proc", "sys")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Runner:
+    """Runs the commands of one build."""
+
+    engine: Engine
+    mode: spec.Mode
+    cache: Cache
+    secrets: Mapping[str, bytes]
+    proxies: Mapping[str, str]
+    say: Callable[[str], None]
+
+    def prepare(self, directory: Path, stack: ExitStack) -> None:
+        """Make an empty directory fit for an overlay's upper layer, until `stack` is closed."""
+        if not (self.mode.is_traced or location.file_system(directory) in location.LOCAL):
+            mount("tmpfs", directory, "tmpfs", MS.NOSUID)
+            stack.callback(unmount, directory)
+
+    async def run(
+        self, step: Run, layers: Sequence[Path], directory: Path, bound: Mapping[Mount, Path]
+    ) -> Path:
+        """Return the directory with the changes. Raises ValueError, OSError and StartError.
+
+        `directory` is for all its files, and `bound` has the copies that bind mounts show.
+        """
+        image = of_layers(layers)
+        with ExitStack() as stack:
+            mounts = await self._mounts(step, directory, bound, stack)
+            missing = {x for each in mounts for x in _missing(each.target, image)}
+            (shm := directory / "shm").mkdir()
+            _own(shm, 0, 0, 0o1777)
+            variables = {
+                each.variable: os.fsdecode(self.secrets.get(each.id, b""))
+                for each in step.mounts
+                if each.variable
+            }
+            description = spec.Spec(
+                self.mode,
+                argv=step.argv,
+                env={**self.proxies, **step.env, **variables},
+                working_dir=step.working_dir,
+                user=step.user,
+                builder=os.getpid(),
+                layers=[*map(str, layers)],
+                mounts=mounts,
+                shm=str(shm) if self.mode.is_traced else "",
+                hostname=HOSTNAME,
+                real_ids=self.mode.is_rootless,
+                inside_userns=self.mode.is_rootless,
+                capabilities=CAPABILITIES,
+            )
+            container = await finish(self.engine.create(directory / "container", description))
+            await self._wait(container)
+        if any(each.type == "cache" for each in step.mounts):
+            await in_thread(self.cache.trim_mounts)
+        top = container.path / "scratch" / ("root" if self.mode.is_traced else "upper")
+        await in_thread(self._to_layer, top, image, missing)
+        return top
+
+    async def _mounts(
+        self, step: Run, directory: Path, bound: Mapping[Mount, Path], stack: ExitStack
+    ) -> list[spec.Mount]:
+        hosts = f"{read_if_present('/etc/hosts')}\n127.0.0.1 localhost {HOSTNAME}\n"
+        texts = {
+            "/etc/hosts": hosts,
+            "/etc/resolv.conf": read_if_present("/etc/resolv.conf") + "\n",
+        }
+        texts |= {step.argv[-1]: step.script} if step.script else {}
+        mounts = []
+        for number, (target, text) in enumerate(texts.items()):
+            (path := directory / f"file-{number}").write_bytes(os.fsencode(text))
+            _own(path, 0, 0, 0o755 if text is step.script else 0o644)
+            mounts.append(spec.Mount(str(path), target, read_only=True))
+        caches = await self._caches(step.mounts, stack)
+        for number, each in enumerate(step.mounts):
+            path = bound.get(each) or caches.get(each) or directory / f"mount-{number}"
+            if each.type == "tmpfs":
+                self._make_tmpfs(path, each.size, stack)
+            elif each.type == "secret":
+                if each.id not in self.secrets and each.is_required:
+                    raise ValueError(f"the secret is missing; add --secret id={each.id},src=FILE")
+                if not (each.target and each.id in self.secrets):
+                    continue
+                path.write_bytes(self.secrets[each.id])
+                _own(path, each.uid, each.gid, each.mode)
+            mounts.append(spec.Mount(str(path), each.target, read_only=each.is_read_only))
+        return mounts
+
+    def _make_tmpfs(self, path: Path, size: str, stack: ExitStack) -> None:
+        path.mkdir()
+        if not self.mode.is_traced:
+            mount("tmpfs", path, "tmpfs", MS.INERT, f"size={size}" if size else "")
+            stack.callback(unmount, path)
+        elif size:
+            self.say("warning: under the tracer, a tmpfs is a directory without a size limit")
+        _own(path, 0, 0, 0o1777)
+
+    async def _caches(self, mounts: Sequence[Mount], stack: ExitStack) -> dict[Mount, Path]:
+        """Lock the directories of cache mounts, in an order in which builds cannot deadlock."""
+        paths = {
+            x: self.cache.mount(key_of(layer_name("-"), x.id, x.uid, x.gid, x.mode))
+            for x in mounts
+            if x.type == "cache"
+        }
+        for path in sorted({*paths.values()}):
+            users = [each for each in paths if paths[each] == path]
+            kind = folders.EXCLUSIVE if any(x.is_exclusive for x in users) else folders.SHARED
+            has_waited = False
+            while (lock := self._lock(path, users[0], kind)) is None:
+                if not has_waited:
+                    self.say(f"waiting for another build to release the cache {users[0].id}")
+                has_waited = True
+                await asyncio.sleep(POLL_INTERVAL_S)
+            stack.callback(os.close, lock)
+            os.utime(path)
+        return paths
+
+    def _lock(self, path: Path, wanted: Mount, kind: int) -> int | None:
+        if not path.exists():
+            with self.cache.layers.temporary() as (directory, _):
+                (new := directory / "new").mkdir()
+                _own(new, wanted.uid, wanted.gid, wanted.mode)
+                with self.cache.layers.exclusive():
+                    if not path.exists():
+                        new.rename(path)
+        return folders.lock(path, kind)
+
+    async def _wait(self, container: Container) -> None:
+        """Start a container, and show its output until it exits."""
+        try:
+            await finish(self.engine.start(container))
+            with closing(LogReader(container.log)) as log:
+                while True:
+                    state = container.running()  # checked first, so that no output is missed
+                    for line in log.read():
+                        self.say(line.text.decode(errors="replace").rstrip("\r\n"))
+                    if state is None:
+                        break
+                    with suppress(TimeoutError):
+                        await asyncio.wait_for(gone(state.shim), POLL_S)
+        finally:
+            await finish(stop(container, 0))
+        exited = container.exited()
+        if exited is None:
+            raise ValueError("the command's exit was not recorded; the disk may be full")
+        if exited.code:
+            refused = read_if_present(f"{container.path}/scratch/refused").splitlines()
+            hints = "".join(f"; the tracer does not support {each}" for each in refused)
+            raise ValueError(f"the command exited with code {exited.code}{hints}")
+
+    def _to_layer(self, top: Path, image: Tree, missing: set[str]) -> None:
+        """Remove the mount points that the engine has created, and all that is unchanged."""
+        for path in sorted(missing, reverse=True):
+            host = os.path.realpath(top) + path
+            if os.path.realpath(host) == host and os.path.lexists(host):
+                if not os.path.isdir(host):
+                    os.unlink(host)
+                elif not os.listdir(host):
+                    os.rmdir(host)
+        if self.mode.is_traced:
+            keep_changes(str(top), image)
+        for name in {*KERNEL_DIRECTORIES} & {*os.listdir(top)}:
+            folders.remove(top / name)
+
+
+def _missing(target: str, image: Tree) -> Iterator[str]:
+    """Yield a mount point and its directories, as far as the image lacks them."""
+    path = resolve(target, image.get)
+    while image.get(path) is None:
+        yield path
+        path = path.rpartition("/")[0]
+
+
+def _own(path: Path, uid: int, gid: int, mode: int) -> None:
+    if recording.is_on():
+        ownership_records.write(path, Record(uid, gid, stat.S_IFMT(path.stat().st_mode) | mode))
+    else:
+        os.chown(path, user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))
+        path.chmod(mode)

@@ -1,0 +1,156 @@
+"""Builds an image for a cluster or an archive: chooses how RUN is isolated, and delivers the image.
+
+It may move this process into new namespaces, so only a command's own process calls it.
+"""
+
+import asyncio
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pybernetes.cluster import host_isolation
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.engine.build.bases import Sources
+from pybernetes.engine.build.builder import Request, build
+from pybernetes.engine.build.cache import Cache
+from pybernetes.engine.host import privileges, recording, restrictions, user_namespace
+from pybernetes.engine.images import location
+from pybernetes.engine.images.export import export
+from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.engine.images.store import Store
+from pybernetes.engine.spec import ROOT, TRACED, USER, Mode
+from pybernetes.linux import mounting, namespaces, users
+from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
+from pybernetes.services.nodeagent.core.images.sources import mirrors
+
+from . import images
+
+WITHOUT_FULL = Restriction("a rootless cluster has only one user ID without --full", USE_FULL)
+
+
+def build_for_cluster(
+    request: Request,
+    names: Sequence[str],
+    spec: ClusterSpec,
+    report: Callable[[str], None],
+    *,
+    always_pull: bool,
+) -> None:
+    """Build an image, and give it to a cluster's nodes. Raises BuildError and ClusterError."""
+    runtime = images.require_images(spec)
+    if runtime != "process":
+        with TemporaryDirectory(prefix="pybernetes-") as directory:
+            archive = Path(directory, "image.tar")
+            build_archive(request, names, spec, archive, report, always_pull=always_pull)
+            images.load_image(spec, str(archive), "")
+        return
+
+    async def run(sources: Sources, cache: Cache, mode: Mode) -> None:
+        assert sources.cluster is not None
+        async with build(request, sources, cache, mode, report) as image:
+            sources.cluster.add(image)
+            sources.cluster.tag(image, names)
+        sources.cluster.flush()  # otherwise a reboot would discard an image that cannot be pulled
+        sources.cluster.remove_nameless()
+
+    with _prepared(spec, always_pull=always_pull) as prepared:
+        asyncio.run(run(*prepared))
+
+
+def build_archive(
+    request: Request,
+    names: Sequence[str],
+    spec: ClusterSpec | None,
+    path: Path,
+    report: Callable[[str], None],
+    *,
+    always_pull: bool,
+) -> None:
+    """Build an image into a file; a cluster only provides base images. Raises as above."""
+    unfinished = path.with_name(f".{path.name}.{os.getpid()}")
+
+    async def run(sources: Sources, cache: Cache, mode: Mode) -> None:
+        async with build(request, sources, cache, mode, report) as image:
+            with unfinished.open("wb") as file:
+                await export(cache, image, names, file)
+        unfinished.rename(path)
+        cache.layers.flush()
+
+    try:
+        with _prepared(spec, always_pull=always_pull) as prepared:
+            asyncio.run(run(*prepared))
+    finally:
+        unfinished.unlink(missing_ok=True)
+
+
+@contextmanager
+def _prepared(
+    spec: ClusterSpec | None, *, always_pull: bool
+) -> Iterator[tuple[Sources, Cache, Mode]]:
+    if spec and spec.data_dir.stat().st_uid != os.geteuid():
+        raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
+    runtime = images.runtime_of(spec) if spec else ""
+    sources = replace(_registries(spec), always_pull=always_pull)
+    shared = location.configured() or (spec.image_store if spec else None)
+    if spec and runtime == "process":
+        (store := Store(spec.image_store)).open()
+        sources = replace(sources, cluster=store)
+    elif spec and runtime in ("docker", "cri"):
+        sources = replace(sources, runtime=partial(images.saved_by_runtime, spec, runtime))
+    mode = _enter(spec if sources.cluster else None)
+    with TemporaryDirectory(prefix="pybernetes-") as spare:
+        cache = Cache(
+            sources.cluster.layers if sources.cluster else LayerStore(shared or Path(spare))
+        )
+        cache.open()
+        cache.layers.sweep()  # first, since a killed build or an old cache may have filled the disk
+        cache.trim_records()
+        yield sources, cache, mode
+
+
+def _enter(spec: ClusterSpec | None) -> Mode:
+    """Get the privileges that keep the owners of files; without them, those are recorded."""
+    if not privileges.is_root():
+        cause = restrictions.restriction(network=False) or host_isolation.user_id_restriction(spec)
+        if cause or (spec and not spec.is_rootless_full):
+            if not restrictions.can_trace():
+                raise ClusterError(f"cannot build without ptrace, because {cause or WITHOUT_FULL}")
+            recording.cause = cause or WITHOUT_FULL
+            return TRACED
+        on_host = user_namespace.host_ids()
+        users.enter_own()
+        user_namespace.record_entry(on_host)
+        if not user_namespace.has_subordinate_ids():
+            raise ClusterError(
+                "newuidmap cannot map this user's IDs in /etc/subuid and /etc/subgid"
+            )
+    namespaces.unshare(namespaces.MOUNT)  # its mounts end with it
+    mounting.change("/", mounting.MS.REC | mounting.MS.SLAVE)
+    return ROOT if privileges.is_host_root() else USER
+
+
+def _registries(spec: ClusterSpec | None) -> Sources:
+    """Return the settings with which a node pulls, and the logins of the cluster or the user."""
+    env = {**os.environ, **(spec.environment if spec else {})}
+    mirror_hosts, insecure = (
+        [*filter(None, env.get(f"PYBERNETES_NODEAGENT_{name}", "").split(","))]
+        for name in ("REGISTRY_MIRRORS", "INSECURE_REGISTRIES")
+    )
+    of_kind = (
+        spec.kind_nodes[0].get("registries", ((), ())) if spec and spec.kind_nodes else ((), ())
+    )
+    own = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"), "config.json")
+    login = Path(spec.docker_login) if spec and spec.docker_login else own
+    try:
+        pairs = mirrors([*mirror_hosts, *of_kind[0]])
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
+    return Sources(
+        insecure=[*insecure, *of_kind[1]],
+        mirrors=pairs,
+        docker_login=login if os.path.exists(login) else None,
+    )
