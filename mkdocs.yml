@@ -45,7 +45,7 @@ nav:
   - Guides:
       - Setting up: [installation.md, rootless.md, unprivileged.md, in-docker.md, macos.md, troubleshooting.md, console.md]
       - Testing: [testing.md, operators.md, operator-faults.md, explore.md, operator-tutorial.md, kuttl.md, ci.md, kind.md, envtest.md, simulation.md]
-      - Applications: [development-loop.md, workloads.md, pods.md, images.md, storage.md, scheduling.md, devices.md, crds.md, client.md]
+      - Applications: [development-loop.md, build.md, workloads.md, pods.md, images.md, storage.md, scheduling.md, devices.md, crds.md, client.md]
       - Networking: [networking.md, ingress.md, network-policy.md]
       - Operations: [operations.md, deployment.md, runbook.md, backup.md, copies.md, monitoring.md, security.md, pod-security.md]
   - Reference:

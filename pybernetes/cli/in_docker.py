@@ -8,9 +8,9 @@ import tarfile
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryFile
+from tempfile import TemporaryDirectory, TemporaryFile
 
-from pybernetes.cluster import data_dirs, hints, run_dir
+from pybernetes.cluster import data_dirs, hints, platforms, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
 from pybernetes.operations.backup import locations
 from pybernetes.operations.backup.destinations import Directory
@@ -19,7 +19,7 @@ from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
 from pybernetes.operations.up import purge
 
-from . import backup, in_docker_up, logs
+from . import backup, build, in_docker_up, logs
 from .arguments import data_dir, existing, without_selection
 
 ON_HOST = ("env", "kubeconfig", "console")
@@ -129,6 +129,17 @@ def _down(container: Container, arguments: argparse.Namespace, _: list[str]) -> 
     print(f"The cluster is down. Its data is in the Docker volume {container.name}.")
 
 
+def _build(container: Container, arguments: argparse.Namespace, _: list[str]) -> int:
+    """Build on the host, which has the context."""
+    platforms.require_linux("`pybernetes build`")
+    if arguments.output is not None:
+        return int(arguments.command(arguments))
+    with TemporaryDirectory(prefix="pybernetes-") as directory:
+        build.build_image(arguments, existing(arguments), archive := Path(directory, "image.tar"))
+        _load(container, argparse.Namespace(sources=[str(archive)], tag=""), [])
+    return 0
+
+
 def _load(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
     with container.started():
         for source in arguments.sources:
@@ -168,6 +179,7 @@ HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | N
     "status": _status,
     "logs": _logs,
     "down": _down,
+    "build": _build,
     "load": _load,
     "backup": _backup,
 }

@@ -39,8 +39,8 @@ START_TIMEOUT_S = 20
 class Engine:
     """Runs containers below `root`. The fork server exits with this process; the shims do not."""
 
-    def __init__(self, root: Path) -> None:
-        self._root = root
+    def __init__(self, root: Path, *, stderr: int | None = None) -> None:
+        self._root, self._stderr = root, stderr
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
         self._has_namespaces = self._can_trace = False
@@ -57,6 +57,7 @@ class Engine:
                 [sys.executable, "-I", "-S", str(SHIM), SERVE, str(self._root), ARGV_PADDING],
                 stdin=shim_socket.fileno(),
                 stdout=subprocess.DEVNULL,
+                stderr=self._stderr,
                 start_new_session=True,
             )
         self._control = own_socket

@@ -4,6 +4,7 @@ It may move this process into new namespaces, so only a command's own process ca
 """
 
 import asyncio
+import glob
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -12,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from pybernetes.cluster import host_isolation
+from pybernetes.cluster import data_dirs, host_isolation
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.build.bases import Sources
 from pybernetes.engine.build.builder import Request, build
@@ -71,7 +72,9 @@ def build_archive(
     always_pull: bool,
 ) -> None:
     """Build an image into a file; a cluster only provides base images. Raises as above."""
-    unfinished = path.with_name(f".{path.name}.{os.getpid()}")
+    unfinished = path.with_name(f".{path.name}.{os.getpid()}.partial")
+    for left in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):  # by a killed build
+        left.unlink(missing_ok=True)
 
     async def run(sources: Sources, cache: Cache, mode: Mode) -> None:
         async with build(request, sources, cache, mode, report) as image:
@@ -93,9 +96,10 @@ def _prepared(
 ) -> Iterator[tuple[Sources, Cache, Mode]]:
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
-    runtime = images.runtime_of(spec) if spec else ""
+    is_in_docker = spec is not None and data_dirs.is_in_docker(spec.data_dir)
+    runtime = "docker" if is_in_docker else images.runtime_of(spec) if spec else ""
     sources = replace(_registries(spec), always_pull=always_pull)
-    shared = location.configured() or (spec.image_store if spec else None)
+    shared = location.configured() or (spec.image_store if spec and not is_in_docker else None)
     if spec and runtime == "process":
         (store := Store(spec.image_store)).open()
         sources = replace(sources, cluster=store)

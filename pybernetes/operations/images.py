@@ -60,7 +60,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
                 output = _run("docker", "load", "--quiet", "--input", str(archive))
                 return _tagged([line.partition(": ")[2] for line in output.splitlines()], name)
             case "cri":
-                return _import_with_ctr(spec.cri_socket, archive)
+                return _import_with_ctr(spec, archive)
         try:
             return _unpack(spec, archive, name)
         except ImageError as error:
@@ -90,7 +90,7 @@ def saved_by_runtime(
             return None
         id = _run("docker", "image", "inspect", "--format={{.Id}}", "--", name).strip()
         return id, lambda path: _run("docker", "image", "save", "--output", str(path), id)
-    command = _ctr(spec.cri_socket)
+    command = ctr_images(spec)
     if not (digest := DIGEST.search(_run(*command, "list", f'name=="{name}"'))):
         return None
     return digest[0], lambda path: _run(*command, "export", str(path), name)
@@ -210,13 +210,14 @@ def _require_docker() -> None:
         raise ClusterError(f"this cluster's images are kept by Docker: {restriction}")
 
 
-def _ctr(socket: str) -> tuple[str, ...]:
-    return "ctr", "-a", socket.removeprefix("unix://"), "-n", "k8s.io", "images"
+def ctr_images(spec: ClusterSpec) -> tuple[str, ...]:
+    """Return the start of the commands for a cluster's images in containerd."""
+    return "ctr", "-a", spec.cri_socket.removeprefix("unix://"), "-n", "k8s.io", "images"
 
 
-def _import_with_ctr(socket: str, archive: Path) -> list[str]:
+def _import_with_ctr(spec: ClusterSpec, archive: Path) -> list[str]:
     """Import into containerd. Since 2.0, `ctr` prints whole names only with `--local`."""
-    command = (*_ctr(socket), "import")
+    command = (*ctr_images(spec), "import")
     flags = ["--local"] if "--local" in _run(*command, "--help") else []  # 1.6 lacks it
     output = _run(*command, *flags, str(archive))
     return [line.split()[1] for line in output.splitlines() if "unpacking" in line]

@@ -82,6 +82,8 @@ class Cluster:
         self._access: Access | None = None
         self._components: Components | None = None
         self.operators: list[teardown.Started] = []
+        self.builds: dict[str, tuple[Sequence[str], str]] = {}
+        """The arguments of the last `Pyb.build` of each image, and its error, if any."""
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
@@ -376,6 +378,7 @@ class AsyncPyb(_Common):
     exec = _awaited(Namespace.exec)
     kubectl = _awaited(Namespace.kubectl)
     helm = _awaited(Namespace.helm)
+    build = _awaited(images.build)
     load = _awaited(images.load)
     operator = _awaited(operators.async_operator)
     explore = _awaited(explore.explore)
@@ -473,6 +476,7 @@ class Pyb(_Common):
     exec = _blocking(Namespace.exec)
     kubectl = _blocking(Namespace.kubectl)
     helm = _blocking(Namespace.helm)
+    build = _blocking(images.build)
     load = _blocking(images.load)
     operator = _blocking(operators.operator)
     explore = _blocking(explore.explore)

@@ -47,7 +47,7 @@ class RootlessUser:
 
     def __init__(self, home: Path, networks: int) -> None:
         self.home = home
-        self._networks = networks
+        self.networks = networks
         self.program = PYBERNETES
         self.set_subordinate_ids(ID_COUNT)
 
@@ -75,7 +75,7 @@ class RootlessUser:
     def up(self, *flags: str) -> str:
         """Start the cluster, which stops with this process."""
         if not (data_dir := self.home / "data").exists():
-            create(data_dir, self._networks)
+            create(data_dir, self.networks)
         return self.run("up", *flags, f"--owner={os.getpid()}")
 
     def load(self, archive: bytes) -> None:

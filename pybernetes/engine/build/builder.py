@@ -3,9 +3,12 @@
 import json
 import os
 import platform
+import subprocess
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -16,14 +19,13 @@ from pybernetes.primitives.dataclass import dataclass
 from ..client import Engine
 from ..core import manifests
 from ..core.manifests import ImageError
-from ..host import recording
 from ..images import layers
 from ..images.store import EMPTY_LAYER, StoredImage
 from ..spec import Mode, StartError
 from .bases import Bases, Sources
 from .cache import Cache
 from .core.dockerfile import BuildError, Dockerfile, Instruction, instructions
-from .core.patterns import Rules
+from .core.patterns import Rules, clean, has_wildcard
 from .core.settings import Settings
 from .core.steps import Copy, Run
 from .core.words import expand
@@ -40,6 +42,8 @@ PROXIES = [
 ARCHITECTURE, VARIANT = normalise(platform.machine())
 PLATFORM = f"linux/{ARCHITECTURE}/{VARIANT}".rstrip("/")
 TITLE_CHARACTERS_MAX = 160
+SLOW_S = 1.0
+"""A step that takes longer reports its duration."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +80,7 @@ async def build(
     proxies = {k: v for k, v in {**os.environ, **request.arguments}.items() if k in PROXIES}
     with ExitStack() as locks:
         await layers.ensure_empty(cache, locks)
-        engine = Engine(cache.path)
+        engine = Engine(cache.path, stderr=subprocess.DEVNULL)  # its one warning is for pods
         try:
             runner = Runner(
                 engine=engine,
@@ -85,6 +89,7 @@ async def build(
                 secrets=request.secrets,
                 proxies=proxies,
                 say=say,
+                say_once=lru_cache(say),
             )
             layering = Layering(
                 cache=cache,
@@ -112,7 +117,6 @@ class _Builder:
         """Stages by their index, and images by their name."""
         self._outer = Settings(config={}, env={}, given=request.arguments, outer={})
         self._declared = {*PROXIES}
-        self._has_warned = False
 
     async def target(self) -> Built:
         name, given = self._request.target.lower(), self._request.arguments
@@ -150,12 +154,22 @@ class _Builder:
             triggered = [y for x in triggers for y in instructions(x.split("\n"))]
         except BuildError as error:
             raise BuildError(f"ONBUILD of {name}: {error}", start.line) from error
-        built = replace(base, settings=settings)
+        plan, files, history = [], base.files, [*base.history]
         for each in (*(replace(x, line=start.line) for x in triggered), *rest):
+            with _failing_at(each):  # before any slow step
+                settings = settings.apply(each)
+                plan.append((each, step := settings.step(each)))
+                self._declared |= settings.env.keys() if each.name == "ARG" else set()
+                for source in step.sources if isinstance(step, Copy) and not step.origin else ():
+                    if not has_wildcard(source):
+                        self._layering.context.require(clean(source))
+        for each, step in plan:
             with _failing_at(each):
-                built = await self._instruction(index, each, built)
-        self._built[index] = built
-        return built
+                record = await self._perform(index, each, step, files)
+                files = files.with_layer(record) if record else files
+            history.append(_entry(each, record))
+        self._built[index] = Built(settings, files, tuple(history))
+        return self._built[index]
 
     async def _image(self, name: str) -> Built:
         if name == "scratch":
@@ -176,22 +190,20 @@ class _Builder:
             raise ValueError(f"--from={name} must name an earlier stage")
         return (await self._stage(other)).files
 
-    async def _instruction(self, index: int, instruction: Instruction, built: Built) -> Built:
-        settings = built.settings.apply(instruction)
-        step, record = settings.step(instruction), dict[str, Any]()
-        self._declared |= settings.env.keys() if instruction.name == "ARG" else set()
+    async def _perform(
+        self, index: int, instruction: Instruction, step: Copy | Run | None, below: Files
+    ) -> Record | None:
         users = step.mounts if isinstance(step, Run) else [step] if step else []
         origins = {x.origin: await self._origin(index, x.origin) for x in users if x.origin}
         self._announce(index, instruction)
+        started_s, record = time.monotonic(), None
         if isinstance(step, Copy):
-            record = await self._layering.copy(step, built.files, origins) or {}
+            record = await self._layering.copy(step, below, origins)
         elif step:
-            if recording.cause and not self._has_warned:
-                self._has_warned = True
-                self._report(f"  warning: RUN is not isolated, because {recording.cause}")
-            record = await self._layering.run(step, built.files, origins)
-        files = built.files.with_layer(record) if record else built.files
-        return Built(settings, files, (*built.history, _entry(instruction, record)))
+            record = await self._layering.run(step, below, origins)
+        if (duration_s := time.monotonic() - started_s) >= SLOW_S:
+            self._report(f"  done in {duration_s:.1f} s")
+        return record
 
     def _announce(self, index: int, instruction: Instruction) -> None:
         stage = f"{self._names[index] or index} " if len(self._stages) > 1 else ""
@@ -218,7 +230,7 @@ def _check_platform(text: str) -> None:
         raise ValueError(f"--platform={text} is not supported; this machine is {PLATFORM}")
 
 
-def _entry(instruction: Instruction, record: Record) -> dict[str, Any]:
+def _entry(instruction: Instruction, record: Record | None) -> dict[str, Any]:
     """Return an item of the image's history. Only new layers change the time, and so the ID."""
     rest = {"created": record["created"]} if record else {"empty_layer": True}
     return {"created_by": instruction.text, **rest}

@@ -2,7 +2,7 @@
 
 - `steps/KEY.json`: the layer that a step has made
 - `images/`, `names/`: base images, as in a cluster's `Store`
-- `mounts/HASH/`: the directory of a cache mount, which builds lock while they use it
+- `mounts/HASH/files/`: a cache mount; builds lock its parent while they use it
 
 Its records keep no layer. The store removes the least recently used ones, as it does those of
 deleted clusters, and a record without its layer is a miss. So no crash can damage the cache.

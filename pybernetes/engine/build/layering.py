@@ -1,5 +1,7 @@
 """Gives a stage the layer of its next step: from the cache, or by performing the step."""
 
+import os
+import shutil
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import replace
@@ -10,7 +12,8 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
-from ..core.manifests import check_layer_count
+from ..core.manifests import Blob, check_layer_count, digest_of
+from ..host import usage
 from ..images import layers
 from ..images.pack import packed
 from ..images.store import EMPTY_LAYER, layer_name
@@ -106,7 +109,7 @@ class Layering:
                 digests += [] if each.origin else [copier.digest]
             paths = [*map(self.cache.layer, below.names or (EMPTY_LAYER,))]
             changes = await self.runner.run(step, paths, directory, bound)
-            record = await self._create(packed(changes), below)
+            record = await self._adopt(changes, below)
         self.cache.add_step(key_with(digests), record)
         return record
 
@@ -126,9 +129,17 @@ class Layering:
         return copier.digest
 
     async def _create(self, tar: layers.Pieces, below: Files) -> Record:
-        name, blob = await layers.create(self.cache, tar, below.names, below.diff_ids, self.locks)
-        created = SystemClock().now().isoformat().replace("+00:00", "Z")
-        return {"layers": [name], "diff_id": blob.digest, "size": blob.size, "created": created}
+        return _record(*await layers.create(self.cache, tar, below.names, self.locks))
+
+    async def _adopt(self, changes: Path, below: Files) -> Record:
+        """Its diff ID is random, which saves reading every file. An archive gets real digests."""
+        if not _is_on_same_device(changes, self.cache.path):
+            return await self._create(packed(changes), below)
+        if shutil.disk_usage(changes).free < layers.FREE_BYTES_MIN:
+            raise ValueError("not enough disk space for the layer")
+        blob = Blob(digest_of(os.urandom(32)), (await in_thread(usage.of_directory, changes)).bytes)
+        name = await layers.adopt(self.cache, changes, below.names, blob.digest, self.locks)
+        return _record(name, blob)
 
     async def _download(self, step: Copy, stack: ExitStack) -> dict[str, str]:
         files = {}
@@ -143,3 +154,12 @@ class Layering:
 
 def _key(below: Files, *parts: object) -> str:
     return key_of(layer_name("-"), below.names, *parts)
+
+
+def _record(layer: str, blob: Blob) -> Record:
+    created = SystemClock().now().isoformat().replace("+00:00", "Z")
+    return {"layers": [layer], "diff_id": blob.digest, "size": blob.size, "created": created}
+
+
+def _is_on_same_device(*paths: Path) -> bool:
+    return len({each.stat().st_dev for each in paths}) == 1

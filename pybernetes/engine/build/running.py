@@ -45,6 +45,7 @@ class Runner:
     secrets: Mapping[str, bytes]
     proxies: Mapping[str, str]
     say: Callable[[str], None]
+    say_once: Callable[[str], None]
 
     def prepare(self, directory: Path, stack: ExitStack) -> None:
         """Make an empty directory fit for an overlay's upper layer, until `stack` is closed."""
@@ -60,6 +61,10 @@ class Runner:
         `directory` is for all its files, and `bound` has the copies that bind mounts show.
         """
         image = of_layers(layers)
+        if self.mode.is_traced:
+            self.say_once(
+                f"warning: RUN is not isolated from your files, because {recording.cause}"
+            )
         with ExitStack() as stack:
             mounts = await self._mounts(step, directory, bound, stack)
             missing = {x for each in mounts for x in _missing(each.target, image)}
@@ -128,7 +133,7 @@ class Runner:
             mount("tmpfs", path, "tmpfs", MS.INERT, f"size={size}" if size else "")
             stack.callback(unmount, path)
         elif size:
-            self.say("warning: under the tracer, a tmpfs is a directory without a size limit")
+            self.say_once("warning: under the tracer, a tmpfs is a directory without a size limit")
         _own(path, 0, 0, 0o1777)
 
     async def _caches(self, mounts: Sequence[Mount], stack: ExitStack) -> dict[Mount, Path]:
@@ -141,21 +146,18 @@ class Runner:
         for path in sorted({*paths.values()}):
             users = [each for each in paths if paths[each] == path]
             kind = folders.EXCLUSIVE if any(x.is_exclusive for x in users) else folders.SHARED
-            has_waited = False
             while (lock := self._lock(path, users[0], kind)) is None:
-                if not has_waited:
-                    self.say(f"waiting for another build to release the cache {users[0].id}")
-                has_waited = True
+                self.say_once(f"waiting for another build to release the cache {users[0].id}")
                 await asyncio.sleep(POLL_INTERVAL_S)
             stack.callback(os.close, lock)
             os.utime(path)
-        return paths
+        return {each: path / "files" for each, path in paths.items()}
 
     def _lock(self, path: Path, wanted: Mount, kind: int) -> int | None:
         if not path.exists():
             with self.cache.layers.temporary() as (directory, _):
-                (new := directory / "new").mkdir()
-                _own(new, wanted.uid, wanted.gid, wanted.mode)
+                ((new := directory / "new") / "files").mkdir(parents=True)
+                _own(new / "files", wanted.uid, wanted.gid, wanted.mode)
                 with self.cache.layers.exclusive():
                     if not path.exists():
                         new.rename(path)
@@ -169,7 +171,8 @@ class Runner:
                 while True:
                     state = container.running()  # checked first, so that no output is missed
                     for line in log.read():
-                        self.say(line.text.decode(errors="replace").rstrip("\r\n"))
+                        text = line.text.decode(errors="replace").rstrip("\r\n")
+                        self.say(text.rpartition("\r")[2])  # the last state of a progress bar
                     if state is None:
                         break
                     with suppress(TimeoutError):

@@ -22,7 +22,7 @@ from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, ImageError, digest_of, layer_names
 from ..host import recording
-from ..host.folders import DIRECTORY_FLAGS, run_as_root
+from ..host.folders import DIRECTORY_FLAGS, run_as_root, xattr_names
 from .pack import packed
 from .store import EMPTY_LAYER, Store, layer_name
 
@@ -36,6 +36,7 @@ POLL_INTERVAL_S = 0.1
 """Poll interval while another process unpacks a layer; flock has no notification."""
 CHUNK_BYTES = 1 << 20
 """How much of a layer a thread packs at once."""
+TOP_XATTRS = (ownership_records.STAT, "trusted.overlay.opaque", "user.overlay.opaque")
 FREE_BYTES_MIN = 256 << 20
 """Disk space that unpacking a layer must leave free."""
 
@@ -108,7 +109,7 @@ async def ensure_real(store: Store, names: Sequence[str], locks: ExitStack) -> t
 
 
 async def create(
-    store: Store, tar: Pieces, lower: Sequence[str], diff_ids: Sequence[str], locks: ExitStack
+    store: Store, tar: Pieces, lower: Sequence[str], locks: ExitStack
 ) -> tuple[str, Blob]:
     """Store a new layer on top of an image's; return its name, and its digest and size.
 
@@ -117,15 +118,24 @@ async def create(
     with store.layers.temporary() as (unpacked, lock):
         report = await unpack(unpacked, lock, streamed(tar))
         await in_thread(_inherit_all, unpacked, [*map(store.layer, lower)], report["implied"])
-
-        async def fill(directory: Path, _lock: int) -> None:
-            shutil.copystat(unpacked, directory)  # for its xattrs
-            for each in os.listdir(unpacked):
-                (unpacked / each).rename(directory / each)
-
-        name = layer_name(layer_names([*diff_ids, report["diff_id"]])[-1])
-        await _ensure_layer(store, name, fill, locks)
+        name = await adopt(store, unpacked, lower, report["diff_id"], locks)
     return name, Blob(report["diff_id"], report["size"])
+
+
+async def adopt(
+    store: Store, files: Path, lower: Sequence[str], diff_id: str, locks: ExitStack
+) -> str:
+    """Like `create`, but move the layer's files from a directory; return its name."""
+
+    async def fill(directory: Path, _lock: int) -> None:
+        for each in {*xattr_names(str(files))} & {*TOP_XATTRS}:
+            os.setxattr(directory, each, os.getxattr(files, each))
+        for each in os.listdir(files):
+            (files / each).rename(directory / each)
+
+    # By the lower layers' names, not their diff IDs: it inherits owners, which some kinds lack.
+    await _ensure_layer(store, name := layer_name(layer_names([*lower, diff_id])[-1]), fill, locks)
+    return name
 
 
 async def streamed(pieces: Pieces) -> AsyncGenerator[bytes, None]:

@@ -18,6 +18,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.core.references import parse
 from pybernetes.machinery.resource import Json
 
+from ..images import ctr_images
 from . import outside, parts
 
 PART: Final = "engine-images"
@@ -45,7 +46,9 @@ def _qualified(names: Iterable[str]) -> set[str]:
 
 def packed(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Frames:
     """Yield the frames of those `named` images that the engine has. Raises ClusterError."""
-    export = ("docker", "image", "save") if runtime == "docker" else (*_ctr(spec), "export", "-")
+    export = (
+        ("docker", "image", "save") if runtime == "docker" else (*ctr_images(spec), "export", "-")
+    )
     if names := sorted(_tags(spec, runtime).keys() & named):
         for frame in parts.compressed(_output((*export, *names))):
             yield PART, frame
@@ -54,7 +57,9 @@ def packed(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Fra
 def _tags(spec: ClusterSpec, runtime: str) -> dict[str, str]:
     """Return the engine's fully qualified tags, each with its image's digest."""
     docker = ("docker", "image", "ls", "--no-trunc", "--format={{.Repository}}:{{.Tag}} {{.ID}}")
-    output = b"".join(_output(docker if runtime == "docker" else (*_ctr(spec), "ls"))).decode()
+    output = b"".join(
+        _output(docker if runtime == "docker" else (*ctr_images(spec), "ls"))
+    ).decode()
     rows = (line.partition(" ") for line in output.splitlines())
     return {
         name: digest[0]
@@ -62,10 +67,6 @@ def _tags(spec: ClusterSpec, runtime: str) -> dict[str, str]:
         if (digest := _DIGEST.search(rest))
         for name in _qualified([tag])
     }
-
-
-def _ctr(spec: ClusterSpec) -> tuple[str, ...]:
-    return "ctr", "-a", spec.cri_socket.removeprefix("unix://"), "-n", "k8s.io", "images"
 
 
 def _output(command: Sequence[str]) -> Iterator[bytes]:

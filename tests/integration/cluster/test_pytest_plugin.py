@@ -214,6 +214,33 @@ def test_full_gives_a_test_images_and_refuses_what_contradicts_it(
     run.stdout.fnmatch_lines(["*runtime: Forbidden: not together with full=True*"])
 
 
+BUILD = """
+import pathlib, pytest
+
+@pytest.mark.pybernetes(full=True)
+@pytest.mark.parametrize("edit", ["second", "third"])
+def test_it(pyb, edit):
+    pyb.kubectl("run", "a", "--image=" + pyb.build("app", build_args={"A": "1"}), "--restart=Never")
+    pyb.wait("pod", "a", "jsonpath={.status.phase}=Succeeded", timeout_s=120)
+    assert pyb.logs("a") == "first 1"
+    pathlib.Path("app/message").write_text(edit)
+    with pytest.raises(Exception, match="(?s)why.*Dockerfile:6: RUN: the command exited"):
+        pyb.build("app", build_args={"A": "2"})
+"""
+
+
+@pytest.mark.needs("busybox", "kubectl", "user-namespaces")
+def test_an_image_is_built_once_for_all_tests(pytester: pytest.Pytester) -> None:
+    (app := pytester.mkdir("app")).joinpath("files.tar").write_bytes(busybox())
+    (app / "message").write_text("first")
+    (app / "Dockerfile").write_text(
+        "FROM scratch\nADD files.tar /\nCOPY message /\nARG A\nENV A=$A\n"
+        'RUN echo wh"y"; [ $A = 1 ]\nCMD cat message; echo -n " $A"\n'
+    )
+    (pytester.path / "test_it.py").write_text(BUILD)
+    pytester.runpytest_subprocess().assert_outcomes(passed=2)
+
+
 @pytest.mark.quick
 def test_importing_the_plugin_loads_no_other_pybernetes_module() -> None:
     script = "import sys, pybernetes.pytest.plugin; print(*sorted(sys.modules))"

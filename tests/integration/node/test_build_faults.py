@@ -1,0 +1,199 @@
+"""Whatever happens to a build, the store stays whole and no file outside is read or written."""
+
+import os
+import random
+import signal
+import subprocess
+import tarfile
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from pybernetes.engine.client import RUN, SERVE, shims
+from pybernetes.engine.host import folders
+from tests.support.builds import images
+from tests.support.builds.projects import project_in
+from tests.support.image_layers import Entry, layer, link
+from tests.support.local_cluster import run
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.needs("busybox"), pytest.mark.invariant]
+
+KILLS = 8
+STEPS = (
+    "FROM BASE",
+    "COPY --chown=app . /app",
+    "RUN --mount=type=cache,target=/c,sharing=locked \\",
+    "  mkdir /c/mine && cp -a /app /copy && rm -r /c/mine /srv",
+    "RUN --mount=target=/context cp /context/file-1 /app/file-2",
+)
+
+
+@pytest.fixture(params=("root", "rootless", "traced"))
+def project(request):
+    with project_in(request.param) as each:
+        yield each
+
+
+def fill(directory, files, size=100):
+    for number in range(files):
+        (directory / f"file-{number}").write_bytes(bytes([number % 256]) * size)
+
+
+def assert_whole(store):
+    for name in store.names():
+        with folders.locked(store.layer(name), folders.SHARED) as lock:
+            assert store.check(name, lock), name
+
+
+def processes_of(project):
+    return [each for verb in (SERVE, RUN) for each in shims(project.store.path, verb)]
+
+
+@contextmanager
+def mounted(directory, kind, options):
+    directory.mkdir(parents=True)
+    run("mount", "-t", kind, "-o", options, kind, directory)
+    try:
+        yield
+    finally:
+        run("umount", "--lazy", directory)
+
+
+@pytest.mark.core
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_a_signal_ends_the_command_and_the_next_build_removes_what_is_left(project, number):
+    project.write("FROM BASE", "COPY . /", "RUN sleep 987654 & echo started; sleep 987654")
+    with project.start(project.archive) as build:
+        next(line for line in build.stdout if line == "  started\n")
+        build.send_signal(number)
+        ending = build.stdout.read()
+    until(lambda: processes_of(project), [])
+    assert subprocess.run(("pgrep", "-f", "sleep 987654"), check=False).returncode == 1
+    if number == signal.SIGINT:
+        assert (build.returncode, ending, project.unfinished) == (
+            130,
+            "pybernetes: interrupted\n",
+            [],
+        )
+    project.write("FROM BASE", "RUN true")
+    project.build()
+    assert project.unfinished == []
+
+
+def test_a_build_that_is_killed_at_any_time_changes_no_later_image(project):
+    fill(project.context, 300)
+    project.write(*STEPS[:2], "RUN cp -a /app /copy && rm -r /srv", STEPS[3])
+    started_s, rng = time.monotonic(), random.Random(1)
+    project.build()
+    expected, duration_s = project.image, time.monotonic() - started_s
+    for _ in range(KILLS):
+        project.run("images", "prune")
+        with project.start(project.archive) as build:
+            build.stdout.readline()
+            time.sleep(rng.uniform(0, duration_s))
+            build.kill()
+        assert project.image == expected  # the archive is replaced whole
+        project.build()
+        assert project.image == expected
+        assert_whole(project.store)
+    assert [each.name for each in project.user.home.glob("*image.tar*")] == ["image.tar"]
+
+
+def test_builds_and_prunes_at_once_make_the_same_image(project):
+    fill(project.context, 100)
+    project.write(*STEPS)
+    archives = [project.user.home / f"{number}.tar" for number in range(3)]
+    with ExitStack() as stack:
+        builds = [stack.enter_context(project.start(each)) for each in archives]
+        while any(each.poll() is None for each in builds):
+            project.run("images", "prune")
+        assert [each.stdout.read() for each in builds if each.returncode] == []
+    project.build("--no-cache")
+    assert [*map(images.read, archives)] == [project.image] * len(archives)
+    assert_whole(project.store)
+
+
+@pytest.mark.parametrize(
+    "step", ["COPY large /", "RUN cat /dev/zero >/large", "RUN cat /dev/zero >/large; true"]
+)
+def test_a_full_disk_fails_the_step_and_is_freed(project, step):
+    with (project.context / "large").open("wb") as file:
+        file.truncate(100 << 20)
+    owner = project.user.home.stat().st_uid
+    with mounted(project.user.home / ".local", "tmpfs", f"size=300m,uid={owner},gid={owner}"):
+        project.write("FROM BASE", step)
+        assert any(each in project.failure() for each in ("disk", "No space left on device"))
+        assert project.unfinished == []
+        project.write("FROM BASE", "RUN true")
+        project.build()
+        assert_whole(project.store)
+
+
+def test_a_store_on_overlayfs_keeps_what_a_command_deletes_and_writes(project):
+    home, names = project.user.home, ("lower", "upper", "work")
+    for name in names:
+        (home / name).mkdir()
+        os.chown(home / name, home.stat().st_uid, home.stat().st_uid)
+    with mounted(home / ".local", "overlay", ",".join(f"{x}dir={home / x}" for x in names)):
+        project.write(
+            "FROM BASE", "RUN rm -r /srv && mkdir /srv && echo new >/srv/x", "RUN ! ls /srv/old"
+        )
+        project.build()
+    assert [each for each in project.image if each.startswith("/srv/")] == ["/srv/x"]
+
+
+def test_no_path_or_link_leads_out_of_the_context_or_the_image(project):
+    (outside := project.user.home / "outside").mkdir(0o777)
+    (outside / "secret").write_text("of the host")
+    for name, target in {"absolute": outside, "relative": Path("../outside")}.items():
+        (project.context / name).symlink_to(target)
+    for source in ("absolute/secret", "relative/secret", "../outside/secret", f"{outside}/secret"):
+        for step in (
+            f"COPY {source} /",
+            f"ADD {source} /",
+            f"RUN --mount=src={source},dst=/x true",
+        ):
+            project.write("FROM BASE", step)
+            assert "is not in the context" in project.failure()
+    hard = Entry("hard", kind=tarfile.LNKTYPE, link=f"../../../../../../..{outside}/secret")
+    (project.context / "hard.tar").write_bytes(layer(hard))
+    project.write("FROM BASE", "ADD hard.tar /")
+    assert "Dockerfile:2: ADD: " in project.failure()
+    members = (
+        link("out", str(outside)),
+        Entry("out/packed"),
+        Entry("../" * 20 + f"{outside}/dots"),
+    )
+    (project.context / "files.tar").write_bytes(layer(*members))
+    project.write(
+        "FROM BASE",
+        "COPY */secre[t] relative/* /found/",
+        "ADD files.tar /",
+        "COPY Dockerfile /out/copied",
+        "WORKDIR /out/made",
+        "RUN --mount=type=tmpfs,target=/out/mounted touch /out/touched",
+    )
+    project.build()
+    assert os.listdir(outside) == ["secret"]
+    inside = {os.path.basename(each) for each in project.image if each.startswith(f"{outside}/")}
+    assert inside == {"packed", "dots", "copied", "made", "touched"}
+    assert b"of the host" not in project.archive.read_bytes()
+
+
+def test_memory_does_not_grow_with_the_context():
+    def peak_kib(directories):
+        with project_in("root") as project:
+            for number in range(directories):
+                (directory := project.context / str(number)).mkdir()
+                fill(directory, 1000)
+            (project.context / "large").write_bytes(bytes(directories * 20 << 20))
+            project.write("FROM scratch", "COPY . /")
+            with project.start(project.archive) as build:
+                _, status, usage = os.wait4(build.pid, 0)
+            assert (status, project.archive.exists()) == (0, True)
+            return usage.ru_maxrss
+
+    assert peak_kib(20) < 1.1 * peak_kib(2)
