@@ -28,7 +28,7 @@ def of_directory(directory: Path) -> Usage:
         if fs_stat.f_blocks:
             return Usage(used, fs_stat.f_files - fs_stat.f_ffree)
     top = directory.stat()
-    blocks, seen = top.st_blocks, {top.st_ino}
+    blocks, inodes, seen = top.st_blocks, 1, {top.st_ino}
     stack = [os.fspath(directory)]
     while stack:
         try:
@@ -37,11 +37,12 @@ def of_directory(directory: Path) -> Usage:
                     info = entry.stat(follow_symlinks=False)
                     if info.st_dev != top.st_dev or info.st_ino in seen:
                         continue
-                    seen.add(info.st_ino)
-                    blocks += info.st_blocks
+                    if info.st_nlink > 1 or entry.is_dir(follow_symlinks=False):
+                        seen.add(info.st_ino)
+                    blocks, inodes = blocks + info.st_blocks, inodes + 1
                     if entry.is_dir(follow_symlinks=False):
                         stack.append(entry.path)
         except OSError as error:
             if error.errno not in UNREADABLE:
                 raise
-    return Usage(blocks * BLOCK_BYTES, len(seen))
+    return Usage(blocks * BLOCK_BYTES, inodes)

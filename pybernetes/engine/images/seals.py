@@ -40,41 +40,40 @@ def compute(layer: int, *, mirror: bool = False) -> Seal:
 
     `mirror` needs CAP_SYS_ADMIN.
     """
-    entries, opaque = [], 0
-    for path, directory, files in _walk(layer):
-        if mirror and _mirror(directory, "opaque") == b"x":  # it has xattr whiteouts
-            for name in (name for name, each in files if stat.S_ISREG(each.st_mode)):
-                _mirror(f"/proc/self/fd/{directory}/{name}", "whiteout")
-        if OPAQUE in xattr_names(directory):
-            opaque += 1
-        for name, each in files:
-            has_data = stat.S_ISREG(each.st_mode) and each.st_size
-            data = f"{each.st_size} {each.st_mtime_ns // 10**9}" if has_data else ""
-            # the tracer makes files readable for their owner
-            entries.append(f"{path}/{name}\0{each.st_mode | stat.S_IRUSR} {data}\0")
-    digest = hashlib.sha256(os.fsencode("".join(sorted(entries)))).hexdigest()
-    return Seal(digest, len(entries), mirror, opaque)
-
-
-def _walk(top: int) -> Iterator[tuple[str, int, list[tuple[str, os.stat_result]]]]:
-    """Yield the path, a descriptor and the entries of each directory that its owner can list."""
-    pending = ["."]
+    digest, entries, opaque = hashlib.sha256(), 0, 0
+    pending = ["./"]  # entries, and directories that stand for theirs, in reverse order
     while pending:
+        if not (path := pending.pop()).endswith("/"):
+            digest.update(os.fsencode(path))
+            entries += 1
+            continue
         try:
-            directory = os.open(path := pending.pop(), DIRECTORY_FLAGS, dir_fd=top)
+            directory = os.open(path[:-1], DIRECTORY_FLAGS, dir_fd=layer)
         except OSError as error:
             if error.errno != errno.ENAMETOOLONG:
                 raise
             continue
         try:
-            with os.scandir(directory) as listing:
-                files = [(each.name, each.stat(follow_symlinks=False)) for each in listing]
-            yield path, directory, files
+            pending += sorted((path + each for each in _entries(directory, mirror)), reverse=True)
+            opaque += OPAQUE in xattr_names(directory)
         finally:
             os.close(directory)
-        for name, each in files:
+    return Seal(digest.hexdigest(), entries, mirror, opaque)
+
+
+def _entries(directory: int, mirror: bool) -> Iterator[str]:
+    """Yield the entries of a directory, and `NAME/` for each one in it that its owner can list."""
+    has_xattr_whiteouts = mirror and _mirror(directory, "opaque") == b"x"
+    with os.scandir(directory) as listing:
+        for name, each in ((x.name, x.stat(follow_symlinks=False)) for x in listing):
+            if has_xattr_whiteouts and stat.S_ISREG(each.st_mode):
+                _mirror(f"/proc/self/fd/{directory}/{name}", "whiteout")
+            has_data = stat.S_ISREG(each.st_mode) and each.st_size
+            data = f"{each.st_size} {each.st_mtime_ns // 10**9}" if has_data else ""
+            # the tracer makes files readable for their owner
+            yield f"{name}\0{each.st_mode | stat.S_IRUSR} {data}\0"
             if stat.S_ISDIR(each.st_mode) and each.st_mode & LISTABLE == LISTABLE:
-                pending.append(f"{path}/{name}")
+                yield f"{name}/"
 
 
 def _mirror(file: int | str, name: str) -> bytes:

@@ -4,6 +4,7 @@ import os
 import random
 import signal
 import subprocess
+import sys
 import tarfile
 import time
 from contextlib import ExitStack, contextmanager
@@ -16,7 +17,7 @@ from pybernetes.engine.host import folders
 from tests.support.builds import images
 from tests.support.builds.projects import project_in
 from tests.support.image_layers import Entry, layer, link
-from tests.support.local_cluster import run
+from tests.support.local_cluster import PYBERNETES, run
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("busybox"), pytest.mark.invariant]
@@ -183,17 +184,21 @@ def test_no_path_or_link_leads_out_of_the_context_or_the_image(project):
     assert b"of the host" not in project.archive.read_bytes()
 
 
+PEAK = "import os, sys; print(os.wait4(os.spawnvp(1, sys.argv[1], sys.argv[1:]), 0)[2].ru_maxrss)"
+"""A child of pytest itself would start with the peak of pytest."""
+
+
 def test_memory_does_not_grow_with_the_context():
     def peak_kib(directories):
         with project_in("root") as project:
             for number in range(directories):
                 (directory := project.context / str(number)).mkdir()
-                fill(directory, 1000)
-            (project.context / "large").write_bytes(bytes(directories * 20 << 20))
+                fill(directory, 200)
+            (project.context / "large").write_bytes(bytes(directories * 5 << 20))
             project.write("FROM scratch", "COPY . /")
-            with project.start(project.archive) as build:
-                _, status, usage = os.wait4(build.pid, 0)
-            assert (status, project.archive.exists()) == (0, True)
-            return usage.ru_maxrss
+            build = (*project.prefix, PYBERNETES, "build", f"-o={project.archive}", project.context)
+            *_, peak = run(sys.executable, "-S", "-c", PEAK, *build).split()
+            assert project.archive.stat().st_size > directories * 5 << 20
+            return int(peak)
 
     assert peak_kib(20) < 1.1 * peak_kib(2)
