@@ -139,37 +139,48 @@ class _Builder:
         return built
 
     async def _stage(self, index: int) -> Built:
+        """Check all instructions, then build the stages that they name, then perform them."""
         if index in self._built:
             return self._built[index]
         start, *rest = self._stages[index].instructions
         with _failing_at(start):
-            name = expand(start.rest.split()[0], self._outer.env, start.escape)
-            _check_platform(expand(start.flag("platform"), self._outer.env, start.escape))
-            is_stage = bool(name) and name.lower() in self._names[:index]
-            base = await self._stage(self._names.index(name.lower())) if is_stage else None
-            self._announce(index, start)
-            base = base or await self._image(name)
-            settings, triggers = base.settings.on_stage()
+            base = await self._base(index, start)
+        settings, triggers = base.settings.on_stage()
         try:
             triggered = [y for x in triggers for y in instructions(x.split("\n"))]
         except BuildError as error:
-            raise BuildError(f"ONBUILD of {name}: {error}", start.line) from error
+            raise BuildError(f"ONBUILD of the base: {error}", start.line) from error
         plan, files, history = [], base.files, [*base.history]
         for each in (*(replace(x, line=start.line) for x in triggered), *rest):
-            with _failing_at(each):  # before any slow step
+            with _failing_at(each):
                 settings = settings.apply(each)
-                plan.append((each, step := settings.step(each)))
+                plan.append((each, step := settings.step(each), dict[str, Files]()))
                 self._declared |= settings.env.keys() if each.name == "ARG" else set()
                 for source in step.sources if isinstance(step, Copy) and not step.origin else ():
                     if not has_wildcard(source):
                         self._layering.context.require(clean(source))
-        for each, step in plan:
+        for each, step, origins in plan:
             with _failing_at(each):
-                record = await self._perform(index, each, step, files)
+                users = step.mounts if isinstance(step, Run) else [step] if step else []
+                origins |= {
+                    x.origin: await self._origin(index, x.origin) for x in users if x.origin
+                }
+        for each, step, origins in plan:
+            self._announce(index, each.line, each.text)
+            with _failing_at(each):
+                record = await self._perform(step, files, origins) if step else None
                 files = files.with_layer(record) if record else files
             history.append(_entry(each, record))
         self._built[index] = Built(settings, files, tuple(history))
         return self._built[index]
+
+    async def _base(self, index: int, start: Instruction) -> Built:
+        name = expand(start.rest.split()[0], self._outer.env, start.escape)
+        _check_platform(expand(start.flag("platform"), self._outer.env, start.escape))
+        is_stage = bool(name) and name.lower() in self._names[:index]
+        stage = await self._stage(self._names.index(name.lower())) if is_stage else None
+        self._announce(index, start.line, f"FROM {name}")
+        return stage or await self._image(name)
 
     async def _image(self, name: str) -> Built:
         if name == "scratch":
@@ -191,25 +202,21 @@ class _Builder:
         return (await self._stage(other)).files
 
     async def _perform(
-        self, index: int, instruction: Instruction, step: Copy | Run | None, below: Files
+        self, step: Copy | Run, below: Files, origins: Mapping[str, Files]
     ) -> Record | None:
-        users = step.mounts if isinstance(step, Run) else [step] if step else []
-        origins = {x.origin: await self._origin(index, x.origin) for x in users if x.origin}
-        self._announce(index, instruction)
-        started_s, record = time.monotonic(), None
+        started_s = time.monotonic()
         if isinstance(step, Copy):
             record = await self._layering.copy(step, below, origins)
-        elif step:
+        else:
             record = await self._layering.run(step, below, origins)
         if (duration_s := time.monotonic() - started_s) >= SLOW_S:
             self._report(f"  done in {duration_s:.1f} s")
         return record
 
-    def _announce(self, index: int, instruction: Instruction) -> None:
-        stage = f"{self._names[index] or index} " if len(self._stages) > 1 else ""
-        text = " ".join(instruction.text.split())
-        cut = "..." if len(text) > TITLE_CHARACTERS_MAX else ""
-        self._report(f"[{stage}line {instruction.line}] {text[:TITLE_CHARACTERS_MAX]}{cut}")
+    def _announce(self, index: int, line: int, text: str) -> None:
+        stage = f"{self._names[index] or f'stage {index}'}, " if len(self._stages) > 1 else ""
+        cut = "..." if len(text := " ".join(text.split())) > TITLE_CHARACTERS_MAX else ""
+        self._report(f"[{stage}line {line}] {text[:TITLE_CHARACTERS_MAX]}{cut}")
 
 
 @contextmanager
