@@ -63,6 +63,8 @@ def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Pat
     from pybernetes.operations.build import build_archive, build_for_cluster
 
     started_s, names = time.monotonic(), []
+    if sys.getfilesystemencoding() != "utf-8":  # names and commands would change their meaning
+        raise ClusterError("a build needs a UTF-8 locale; set LC_ALL=C.UTF-8")
     for tag in arguments.tag:
         with _explained(f"--tag {tag}"):
             if (name := parse(tag)).digest:

@@ -42,6 +42,7 @@ PROXIES = [
 ARCHITECTURE, VARIANT = normalise(platform.machine())
 PLATFORM = f"linux/{ARCHITECTURE}/{VARIANT}".rstrip("/")
 TITLE_CHARACTERS_MAX = 160
+EPOCH = "1970-01-01T00:00:00Z"
 SLOW_S = 1.0
 """A step that takes longer reports its duration."""
 
@@ -238,21 +239,24 @@ def _check_platform(text: str) -> None:
 
 
 def _entry(instruction: Instruction, record: Record | None) -> dict[str, Any]:
-    """Return an item of the image's history. Only new layers change the time, and so the ID."""
+    """Return an item of the image's history."""
     rest = {"created": record["created"]} if record else {"empty_layer": True}
     return {"created_by": instruction.text, **rest}
 
 
 def _image_of(built: Built) -> StoredImage:
-    times = [each["created"] for each in built.history if each.get("created")]
-    optional = {"variant": VARIANT, "author": built.settings.author, "created": "".join(times[-1:])}
+    history, created = [], EPOCH
+    for each in built.history:  # only new layers change the time, and so the ID
+        history.append({**each, "created": (created := each.get("created") or created)})
+    optional = {"variant": VARIANT, "author": built.settings.author}
     document = {
         "architecture": ARCHITECTURE,
         "os": "linux",
+        "created": created,
         **{key: value for key, value in optional.items() if value},
         "config": built.settings.config,
         "rootfs": {"type": "layers", "diff_ids": [*built.files.diff_ids]},
-        "history": [*built.history],
+        "history": history,
     }
     return StoredImage(
         id=manifests.digest_of(json.dumps(document).encode()),

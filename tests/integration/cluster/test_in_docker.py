@@ -160,6 +160,10 @@ def check_commands(host):
     assert IMAGE in host.run("load", unpacked)
     machine.run("docker", "load", f"--input={archive}")
     host.run("load", IMAGE, "--as=other:1")
+    (unpacked / "Dockerfile").write_text(f"FROM {IMAGE}\nRUN echo built >/file")
+    machine.pybernetes("build", "--tag=built:1", str(unpacked))
+    assert "`pybernetes build`" in host.attempt("build", "--tag=built:2", unpacked).stderr
+    assert "built:1" in host.run("images")
     machine.run("docker", "image", "rm", IMAGE)
     assert "other:1" in host.run("images", "--name=default")
     assert Path(host.status()["grpc"]["key"]).is_file()

@@ -11,7 +11,7 @@ from tests.support.builds import images
 from tests.support.builds.contexts import base
 from tests.support.builds.projects import project_in
 from tests.support.image_layers import Entry, archive, busybox, digest_of, image, layer
-from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, run
 from tests.support.requirements import require_runtime
 from tests.support.rootless_user import create
 
@@ -54,6 +54,9 @@ def test_any_user_builds_an_archive_without_a_cluster(tmp_path):
     }
     run(PYBERNETES, "build", f"--output=type=docker,dest={tmp_path}/out.tar", tmp_path, env=env)
     assert images.read(tmp_path / "out.tar")["/file"] == r"0:0 644 new b'made\n'"
+    env |= {"LC_ALL": "C", "PYTHONUTF8": "0"}
+    refused = attempt("env", PYBERNETES, "build", "-o", tmp_path / "out.tar", tmp_path, env=env)
+    assert "needs a UTF-8 locale" in refused.stderr
 
 
 @pytest.mark.core
