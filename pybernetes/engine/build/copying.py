@@ -16,6 +16,7 @@ import time
 import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, suppress
+from itertools import takewhile
 from tarfile import TarInfo
 from typing import IO
 
@@ -54,7 +55,9 @@ class Copier:
         """`downloads` has the file of each URL. `whole` is a path that becomes the destination."""
         self._whole = whole
         self._step, self._source, self._image, self._downloads = step, source, image, downloads
-        self._owner = _owner(step.owner, image)
+        self._owner = _owner(step, image)
+        self._groups: dict[str, int | None] = {}
+        """For each directory of this layer, the group that its setgid bit passes on."""
         self._new: dict[str, File] = {}
         """The directories and symlinks of this layer."""
         self._hash = hashlib.sha256()
@@ -87,11 +90,14 @@ class Copier:
 
     def _members(self) -> Iterator[Member]:
         step = self._step
-        yield from self._directories(step.destination.rpartition("/")[0])
+        if not (step.sources or step.urls):
+            yield from self._parents()
         if self._whole:
             path = self._source.require(clean(self._whole))[0]
             yield from self._walk(self._source, path, step.destination, {})
         for text in step.sources:
+            fixed = takewhile(lambda name: not has_wildcard(name), text.split("/"))
+            self._source.require(clean("/".join(fixed)))
             if step.keeps_parents:
                 yield from self._with_parents(text)
             for path in () if step.keeps_parents else self._source.matching(text):
@@ -102,7 +108,7 @@ class Copier:
                 if step.unpacks_urls and _is_archive(file):
                     yield from self._unpacked(file, name)
                 else:
-                    yield from self._generated(name or "download", file, 0o600)
+                    yield from self._generated(name or "download", file, 0o600, mtime=0)
         for name, text in step.texts:
             yield from self._generated(name, io.BytesIO(os.fsencode(text)), 0o644)
 
@@ -111,18 +117,17 @@ class Copier:
         name, rules = posixpath.basename(path), Rules(self._step.excludes)
         if file.is_directory:
             yield from self._contents(self._source.without(rules, resolved), resolved)
-        elif not rules.excludes(name):
+        else:
             if self._step.unpacks_sources and stat.S_ISREG(os.lstat(file.hosts[0]).st_mode):
                 with _opened(file) as content:
                     if _is_archive(content):
                         yield from self._unpacked(content, name)
                         return
+            yield from self._parents()
             yield from self._walk(self._source, resolved, self._target(name), {})
 
     def _with_parents(self, text: str) -> Iterator[Member]:
         top, _, pattern = text.partition("/./") if "/./" in text else ("", "", text)
-        if not has_wildcard(text):
-            self._source.require(clean(text))
         for path in self._source.matching(top):
             included = ["**", f"!{clean(pattern)}"] if clean(pattern) else []
             resolved = self._source.require(path)[0]
@@ -131,7 +136,7 @@ class Copier:
 
     def _contents(self, tree: Tree, path: str) -> Iterator[Member]:
         """Yield what is in a directory. The destination keeps its own owner and mode."""
-        yield from self._directories(self._step.destination)
+        yield from self._directories(self._step.destination, self._step.mode)
         top, linked = resolve(self._step.destination, self._get), dict[object, str]()
         for name in sorted(tree.children(path)):
             yield from self._walk(tree, f"{path}/{name}", f"{top}/{name}", linked)
@@ -146,9 +151,8 @@ class Copier:
         if (old := self._get(to)) and old.is_directory != file.is_directory:
             kinds = ("file", "directory")[:: 1 if old.is_directory else -1]
             raise ValueError(f"{path[1:]} is a {kinds[0]}, but {to} is a {kinds[1]} in the image")
-        info = self._placed(
-            _header(file.hosts[0], found, has_owner=tree.has_owners), to, file.target
-        )
+        info = _header(file.hosts[0], found, has_owner=tree.has_owners)
+        self._placed(info, to, file.target, self._step.mode)
         is_linked = info.isreg() and found.st_nlink > 1
         if is_linked and (first := linked.setdefault((found.st_dev, found.st_ino), to)) != to:
             info.type, info.linkname, info.size = tarfile.LNKTYPE, first, 0
@@ -173,28 +177,49 @@ class Copier:
                     if not clean(member.name):
                         continue
                     info, to = _member_header(member), inside(member.name)
-                    yield from self._directories(to.rpartition("/")[0])
-                    self._placed(info, to, member.linkname * member.issym(), changes_mode=False)
+                    yield from self._directories(to.rpartition("/")[0], is_implied=True)
+                    self._placed(info, to, member.linkname * member.issym())
                     if member.islnk():
                         info.linkname = inside(member.linkname)
                     yield info, tar.extractfile(member) if info.size else None
         except DAMAGE as error:
             raise ValueError(f"the archive {name} is damaged: {error}") from error
 
-    def _generated(self, name: str, content: IO[bytes], mode: int) -> Iterator[Member]:
+    def _generated(
+        self, name: str, content: IO[bytes], mode: int, mtime: int | None = None
+    ) -> Iterator[Member]:
+        yield from self._parents()
         info = _new_header(tarfile.REGTYPE, mode)
+        info.mtime = info.mtime if mtime is None else mtime
         info.size = content.seek(0, os.SEEK_END)
         content.seek(0)
-        yield self._placed(info, self._target(name)), content
+        yield self._placed(info, self._target(name), mode=self._step.mode), content
 
-    def _directories(self, path: str) -> Iterator[Member]:
-        """Yield a directory and those above it, if they are missing."""
-        at = ""
+    def _parents(self) -> Iterator[Member]:
+        """Yield the missing directories up to the destination's last slash."""
+        return self._directories(self._step.destination.rpartition("/")[0], self._step.mode)
+
+    def _directories(
+        self, path: str, mode: str = "", *, is_implied: bool = False
+    ) -> Iterator[Member]:
+        """Yield a directory and those above it, if they are missing.
+
+        Only an octal mode applies, and --chown does not if an archive only implies them.
+        """
+        at, permissions = "", int(mode, 8) & 0o777 if mode.isdigit() else 0o755
         for name in resolve(path, self._get).split("/")[1:]:
             if (old := self._get(at := f"{at}/{name}")) is None:
-                yield self._placed(_new_header(tarfile.DIRTYPE, 0o755), at), None
+                info = _new_header(tarfile.DIRTYPE, permissions)
+                if (group := self._inherited_group(at.rpartition("/")[0])) is not None:
+                    info.gid, info.mode = group, info.mode | stat.S_ISGID * (not is_implied)
+                yield self._placed(info, at, owner=(0, info.gid) if is_implied else None), None
             elif not old.is_directory:
                 raise ValueError(f"{at} is not a directory")
+
+    def _inherited_group(self, path: str) -> int | None:
+        if path and path not in self._groups and (file := self._get(path)):
+            return _passed_on(_header(file.hosts[0], os.lstat(file.hosts[0]), has_owner=True))
+        return self._groups.get(path)
 
     def _target(self, name: str) -> str:
         """Return where a single file goes."""
@@ -205,13 +230,20 @@ class Copier:
         return to
 
     def _placed(
-        self, info: TarInfo, path: str, target: str = "", *, changes_mode: bool = True
+        self,
+        info: TarInfo,
+        path: str,
+        target: str = "",
+        mode: str = "",
+        owner: tuple[int, int] | None = None,
     ) -> TarInfo:
-        """Give an entry its path, and the step's owner and mode."""
+        """Give an entry its path, a mode as for chmod(1), and by default the step's owner."""
         info.name, info.linkname = path, target
-        info.uid, info.gid = self._owner or (info.uid, info.gid)
-        if changes_mode and not target:
-            info.mode = changed_mode(info.mode | stat.S_IFDIR * info.isdir(), self._step.mode)
+        info.uid, info.gid = owner or self._owner or (info.uid, info.gid)
+        if not target:
+            info.mode = changed_mode(info.mode | stat.S_IFDIR * info.isdir(), mode)
+        if info.isdir():
+            self._groups[path] = _passed_on(info)
         if info.isdir() or target or self._get(path):
             self._new[path] = File((), info.isdir(), target)
         return info
@@ -222,19 +254,30 @@ class Copier:
         return self._new.get(path) or (None if is_hidden else self._image.get(path))
 
 
-def _owner(text: str, image: Tree) -> tuple[int, int] | None:
-    """Parse --chown. A user's name implies its group, and a UID the same GID."""
-    if not text:
+def _passed_on(directory: TarInfo) -> int | None:
+    return directory.gid if directory.mode & stat.S_ISGID else None
+
+
+def _owner(step: Copy, image: Tree) -> tuple[int, int] | None:
+    """Parse --chown. A user's name implies its group, and a UID the same GID.
+
+    For WORKDIR, a user that the Dockerfile adds later means root. Differs: BuildKit also takes a
+    misspelt name in --chown for root.
+    """
+    if not step.owner:
         return None
 
     def row(name: str, path: str) -> list[str]:
         if name.isdigit():
             return [name] * 4
-        if not (rows := [each for each in image.table(path) if each[0] == name]):
+        if step.is_linked:
+            raise ValueError(f"with --link, --chown needs an ID instead of {name}")
+        rows = [each for each in image.table(path) if each[0] == name]
+        if not rows and (step.sources or step.urls or step.texts):
             raise ValueError(f"{name} is not in the image's {path}")
-        return rows[0]
+        return rows[0] if rows else ["0"] * 4
 
-    user, _, group = text.partition(":")
+    user, _, group = step.owner.partition(":")
     uid, gid = row(user or "0", "/etc/passwd")[2:4]
     return parse_id(uid), parse_id(row(group, "/etc/group")[2] if group else gid)
 

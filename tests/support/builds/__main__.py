@@ -1,4 +1,8 @@
-"""Runs a range of seeds, as root: `BUILDKIT=DIRECTORY python -m tests.support.builds 0-99`."""
+"""Runs a range of seeds, as root: `BUILDKIT=DIRECTORY python -m tests.support.builds 0-99`.
+
+A few seeds fail on BuildKit's own faults. It refuses `COPY --exclude` of a directory with a
+dangling symlink, and a wildcard in a directory of which it has transferred no file.
+"""
 
 import argparse
 import sys

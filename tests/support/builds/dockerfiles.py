@@ -10,6 +10,7 @@ from .contexts import ARCHIVES, PATTERNS, Context
 HOST = "registry.invalid"
 """Stands for the registry's address, which differs between runs."""
 RULE = re.compile(r"«(\w+)»")
+NAMED_OWNER = re.compile(r"--chown=\S*[a-z]\S*")
 TABLE = r"""
 var: A | B | C | G | UNSET
 plain: one | a.b.c | /x/y/x | 1 | é | a=b | a#b
@@ -21,7 +22,7 @@ use: ${«var»//«glob»/«plain»} | ${PATH:?no path} | $TARGETARCH
 word: «plain» | «plain» | «use» | «use»-«use» | "two  words «use»" | '$A "b"' | "" | a\ b | \$A
 word: "a\"b\n\$" | `$A | $ | "it's"
 user: app | 1000 | 1000:50 | app:ops | 7:8 | 7 | root | 0:app | ${U:-app}
-mode: 755 | 0600 | 444 | 2750 | 1777 | u+x | go-rwx | a=rX,u+w
+mode: 755 | 0600 | 444 | 2750 | 1755 | u+x | go-rwx | a=rX,u+w
 folder: /app | /app/sub | /srv | /srv/old | /abs | /home/rel | /opt | /opt/new/deep | /home/app
 folder: . | sub | ../up | /tmp/t | /abs/new | /dangling | /v${B:+b}
 name: a.txt | b.txt | src | lib | new | link
@@ -36,13 +37,14 @@ action: echo «plain» $A >«path» | echo more >>«path» | mkdir -p «folder»
 action: rm -rf /srv/old | rm -rf /srv/old && mkdir /srv/old | rm -rf «path»; mkdir -p «path»
 action: rm -rf /srv/old; echo file >/srv/old | mv «path» «path» | mv /srv/old /srv/new
 action: chmod «mode» «path» | chmod «mode» /srv/old | chown -hR «user» /srv | chown 7:8 «path»
-action: ln -s «path» «path» | ln /srv/b.txt «path» | echo x >/tmp/h; ln /tmp/h /tmp/«name»
+action: ln -s «path» «path» | echo >>/srv/b.txt; ln /srv/b.txt «path»
+action: echo x >/tmp/h; ln /tmp/h /tmp/«name»
 action: mkfifo /tmp/fifo$B | cp -a /srv/old «path» | env | id | pwd | umask | cat /srv/b.txt
 action: env | stat -c '%n %a %u %g' /srv/* . | mkdir -p /tmp/d/e; chmod 0 /tmp/d/e /tmp/d
 logged: { «action»; echo $?; } 2>/dev/null | sort >>/tmp/log$(id -u)
 listing: find . -type f -exec md5sum {} + ; find . -exec stat -c '%N %a %u %g' {} +
 mounted: --mount=type=cache,target=«point» echo x >«point»/x; stat -c '%a %u' «point»
-mounted: --mount=type=cache,id=c,dst=«point»,uid=7,mode=0770,sharing=locked stat -c '%a %u' «point»
+mounted: --mount=type=cache,id=c,dst=«point»,uid=7,mode=0750,sharing=locked stat -c '%a %u' «point»
 mounted: --mount=type=tmpfs,target=«point» touch «point»/x; ls «point»
 mounted: --mount=type=bind,target=«point» (cd «point» && { «listing»; }) | sort
 mounted: --mount=source=src,target=«point»,rw (cd «point» && { touch x; «listing»; }) | sort
@@ -110,8 +112,11 @@ def generate(rng: Random, context: Context) -> list[str]:
     for number in range(rng.choice((1, 1, 2, 3))):
         parent = rng.choice((*stages[::2] * 2, *[f"{HOST}/base:$TAG"] * 4, "scratch"))
         lines.append(f"FROM {parent} AS Stage{number}")
+        start = len(lines)
         rules = ("«copy»", "«meta»") if parent == "scratch" else ("«step»",)
         lines += [step(rng, context, stages, rng.choice(rules)) for _ in range(rng.randint(3, 9))]
+        if parent == "scratch":  # Differs: BuildKit takes an unknown name in --chown for root
+            lines[start:] = [NAMED_OWNER.sub("--chown=9", line) for line in lines[start:]]
         stages += [] if parent == "scratch" else [f"stage{number}"]
     lines = [_restyled(rng, line, escape) for line in lines]
     lines[0] = "# escape=`\n" * (escape == "`") + lines[0]

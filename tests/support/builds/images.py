@@ -3,6 +3,7 @@
 import hashlib
 import json
 import posixpath
+import re
 import tarfile
 from pathlib import Path
 from typing import IO
@@ -11,6 +12,8 @@ Facts = dict[str, str]
 """Each field of the configuration by name, and each file by absolute path."""
 RECENT_S = 1_500_000_000
 """A later mtime is the time of the build."""
+LINK_OWNER = re.compile(r"^\d+:\d+ (?=->|\d+ b'6')|(?<= 777) \d+ \d+")
+"""In the description of a symlink or a FIFO, and in the output of `stat` in a log."""
 
 
 def read(archive: Path) -> Facts:
@@ -18,7 +21,7 @@ def read(archive: Path) -> Facts:
     with tarfile.open(archive) as tar:
         (manifest,) = json.load(_content(tar, "manifest.json"))
         config = json.load(_content(tar, manifest["Config"]))
-        for name in manifest["Layers"]:
+        for name in manifest["Layers"] or ():
             with tarfile.open(fileobj=_content(tar, name)) as layer:
                 _apply(layer, files)
     fields = config["config"] | {key: config.get(key) for key in ("author", "os", "architecture")}
@@ -27,6 +30,11 @@ def read(archive: Path) -> Facts:
         links = sorted(other for other, each in files.items() if each is file and other != path)
         facts[path] = " ".join(file + [f"={each}" for each in links])
     return facts
+
+
+def without_link_owners(facts: Facts) -> Facts:
+    """Differs: under the tracer, a symlink or a FIFO has its directory's owner (docs/build.md)."""
+    return {key: LINK_OWNER.sub("", value) for key, value in facts.items()}
 
 
 def differences(expected: Facts, found: Facts) -> list[str]:

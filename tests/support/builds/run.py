@@ -51,10 +51,10 @@ def play(
             for mode, command in commands.items():
                 archive = directory / mode / "image.tar"
                 found, our_log = build((*command, f"--output={archive}", *arguments), archive)
-                if found != expected:
-                    details = images.differences(expected, found) if found and expected else []
+                visible = images.without_link_owners if mode == "traced" else dict
+                if details := images.differences(visible(expected), visible(found)):
                     title = f"seed {seed}, {mode}, {project.flags}, after {edits}"
-                    outcome = details or [log[-1000:], our_log[-1000:]]
+                    outcome = details if found and expected else [log[-1000:], our_log[-1000:]]
                     raise AssertionError("\n".join((title, *project.lines, "", *outcome)))
             counts["built" if expected else "refused"] += 1
             edits += _edit(rng, project) if expected else [_drop_refused(project, log)]

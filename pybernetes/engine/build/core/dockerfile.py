@@ -89,6 +89,26 @@ class Instruction:
         """Split the arguments at the spaces that are neither quoted nor escaped."""
         return re.findall(rf"(?:{QUOTED}|\S)+".replace("\\\\", re.escape(self.escape)), self.rest)
 
+    def pairs(self) -> list[list[str]]:
+        """Return the names and values of ENV or LABEL. Raises ValueError."""
+        if "=" in (words := self.words())[0]:
+            pairs = [each.split("=", 1) for each in words]
+        else:
+            pairs = [self.rest.split(maxsplit=1)]
+        for pair in pairs:
+            if len(pair) < 2 or not pair[0]:
+                raise ValueError(f"{self.name} needs NAME=VALUE, not {'='.join(pair)}")
+        return pairs
+
+    def health_test(self) -> list[str]:
+        """Return what HEALTHCHECK runs, as in an image's configuration. Raises ValueError."""
+        match self.rest.split(maxsplit=1):
+            case [word] if word.upper() == "NONE":
+                return ["NONE"]
+            case [word, command] if word.upper() == "CMD" and (words := exec_form(command)) != []:
+                return ["CMD", *words] if words else ["CMD-SHELL", command]
+        raise ValueError("expected HEALTHCHECK CMD COMMAND or HEALTHCHECK NONE")
+
 
 @dataclass(frozen=True, slots=True)
 class Stage:
@@ -121,9 +141,13 @@ def parse(data: bytes) -> Dockerfile:
         lines = lines_of(data)
     result = Dockerfile(directives := _directives(lines), [], [])
     for each in instructions(lines, directives.get("escape", "\\")):
-        if each.name == "FROM":
-            with at_line(each.line):
+        with at_line(each.line):
+            if each.name == "FROM":
                 result.stages.append(Stage(_stage_name(each, result.stages), []))
+            elif each.name in ("ENV", "LABEL"):
+                each.pairs()
+            elif each.name == "HEALTHCHECK":
+                each.health_test()
         if not (result.stages or each.name == "ARG"):
             raise BuildError(f"{each.name} must follow a FROM instruction", each.line)
         (result.stages[-1].instructions if result.stages else result.arguments).append(each)

@@ -6,9 +6,12 @@ Source: Docker's manual, "Build context"; Go's path.Match.
 import posixpath
 import re
 from collections.abc import Iterable
+from functools import lru_cache
 
 TOKEN = re.compile(r"(?s)\*\*/?|\\.|\[\^?(?:\\.|[^]\\])+\]|.")
 WILDCARD = re.compile(r"(?:\\.|[^\\])*?[*?[]")
+PATHS_MAX = 1024
+"""How many paths the rules remember: a walk needs the directories above the current one."""
 
 
 def clean(path: str) -> str:
@@ -21,7 +24,7 @@ def has_wildcard(path: str) -> bool:
 
 
 class Pattern:
-    """Matches a path, or one of its directories."""
+    """Matches whole paths."""
 
     def __init__(self, text: str) -> None:
         """Raises ValueError."""
@@ -30,7 +33,7 @@ class Pattern:
             raise ValueError(f"invalid pattern {text}")
         parts = (_translate(each, is_last=n == len(tokens)) for n, each in enumerate(tokens, 1))
         try:
-            self._regex = re.compile(f"(?s){''.join(parts)}(?:/.*)?")
+            self._regex = re.compile(f"(?s){''.join(parts)}")
         except re.error:
             raise ValueError(f"invalid pattern {text}") from None
         self.prefix = re.split(r"[*?[\\]", text)[0]
@@ -58,11 +61,26 @@ class Rules:
             if not (text := line.removeprefix("!").strip()):
                 raise ValueError("a pattern must follow !")
             pattern = Pattern(posixpath.normpath(text).lstrip("/"))
-            self._rules.insert(0, (pattern, not line.startswith("!")))
+            self._rules.append((pattern, not line.startswith("!")))
+        self._matches = lru_cache(PATHS_MAX)(self._find_matches)
 
     def excludes(self, path: str) -> bool:
         """Return whether a relative path is excluded."""
-        return next((excludes for each, excludes in self._rules if each.matches(path)), False)
+        return bool(self._rules) and self._matches(path)[0]
+
+    def _find_matches(self, path: str) -> tuple[bool, set[int]]:
+        """Return whether a path is excluded, and the rules that apply to all below it.
+
+        As in Docker, a rule that would change nothing for a directory is not passed on: after
+        `**/*.md` and `!docs`, docs/a.md stays excluded.
+        """
+        parent, is_excluded = path.rpartition("/")[0], False
+        matched = {*self._matches(parent)[1]} if parent else set()
+        for index, (pattern, excludes) in enumerate(self._rules):
+            if index in matched or (excludes != is_excluded and pattern.matches(path)):
+                matched.add(index)
+                is_excluded = excludes
+        return is_excluded, matched
 
     def may_include_below(self, directory: str) -> bool:
         """Return whether an excluded directory must be searched."""

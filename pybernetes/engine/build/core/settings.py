@@ -82,7 +82,7 @@ class Settings:
             argv=tuple(argv),
             env=self.env,
             user=user,
-            working_dir=directory,
+            working_dir=clean(directory) or "/",
             mounts=tuple(mounts),
             script=script,
         )
@@ -145,24 +145,19 @@ class Settings:
             case "USER":
                 return {"User": value(rest) or None}
             case "VOLUME":
-                if not all(paths := [value(x.strip()) for x in exec_form(rest) or rest.split()]):
+                words = rest.split() if (array := exec_form(rest)) is None else array
+                if not (words and all(paths := [value(x.strip()) for x in words])):
                     raise ValueError("the path of a VOLUME cannot be empty")
                 return {"Volumes": {**old("Volumes", {}), **{each: {} for each in paths}}}
             case "WORKDIR":
-                path = posixpath.join(old("WorkingDir", "/"), value(rest))
-                return {"WorkingDir": clean(path) or "/"}
+                if not (path := value(rest) or old("WorkingDir", "/")).startswith("/"):
+                    path = clean(posixpath.join(old("WorkingDir", "/"), path)) or "/"
+                return {"WorkingDir": path}
         return {}
 
     def _pairs(self, instruction: Instruction) -> Iterator[tuple[str, str]]:
         """Yield the names and values of ENV or LABEL."""
-        words = instruction.words()
-        if "=" in words[0]:
-            pairs = [each.split("=", 1) for each in words]
-        else:
-            pairs = [instruction.rest.split(maxsplit=1)]
-        for pair in pairs:
-            if len(pair) < 2 or not pair[0]:
-                raise ValueError(f"{instruction.name} needs NAME=VALUE, not {'='.join(pair)}")
+        for pair in instruction.pairs():
             name, value = (expand(each, self.env, instruction.escape) for each in pair)
             yield name, value
 
@@ -185,13 +180,9 @@ def _ports(word: str) -> list[str]:
 
 
 def _health_check(instruction: Instruction) -> dict[str, Any]:
-    match instruction.rest.split(maxsplit=1):
-        case [word] if word.upper() == "NONE":
-            return {"Test": ["NONE"]}
-        case [word, command] if word.upper() == "CMD" and (words := exec_form(command)) != []:
-            check: dict[str, Any] = {"Test": ["CMD", *words] if words else ["CMD-SHELL", command]}
-        case _:
-            raise ValueError("expected HEALTHCHECK CMD COMMAND or HEALTHCHECK NONE")
+    check: dict[str, Any] = {"Test": instruction.health_test()}
+    if check["Test"] == ["NONE"]:
+        return check
     for flag, (text,) in instruction.flags.items():
         try:
             number = int(text) if flag == "retries" else durations.parse(text)

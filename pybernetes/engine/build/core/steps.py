@@ -131,7 +131,7 @@ def copy_of(instruction: Instruction, env: Mapping[str, str], working_dir: str) 
         mode=mode,
         excludes=tuple(instruction.flags.get("exclude", ())),
         checksum=checksum,
-        is_linked=flag("link") == "true" and not flag("chown"),
+        is_linked=flag("link") == "true" and not mode,  # as in BuildKit
         keeps_parents=flag("parents") == "true",
         unpacks_sources=is_add and flag("unpack") != "false",
         unpacks_urls=flag("unpack") == "true",

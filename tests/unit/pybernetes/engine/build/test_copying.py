@@ -1,0 +1,112 @@
+"""The layers of COPY, ADD and WORKDIR. The expected results are BuildKit's."""
+
+import io
+import os
+import tarfile
+
+import pytest
+
+from pybernetes.engine.build.copying import Copier
+from pybernetes.engine.build.core.dockerfile import BuildError, parse
+from pybernetes.engine.build.core.patterns import Rules
+from pybernetes.engine.build.core.settings import Settings
+from pybernetes.engine.build.files import of_context, of_layers
+from tests.support.image_layers import Entry, layer
+
+GROUP = os.getegid()
+
+
+def applied(lines):
+    settings = Settings(config={}, env={}, given={}, outer={}).on_image({})
+    for instruction in parse(f"FROM a\n{lines}".encode()).stages[0].instructions[1:]:
+        settings = settings.apply(instruction)
+    return settings, settings.step(instruction)
+
+
+@pytest.fixture
+def members(tmp_path):
+    for name in ("context/a/b/c.py", "context/a/d.txt", "image/srv/e", "image/shared/e"):
+        (path := tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        path.parent.chmod(0o755)
+        path.touch()
+        path.chmod(0o644)
+    (tmp_path / "context/p.tar").write_bytes(layer(Entry("implied/f")))
+    os.chown(tmp_path / "image/shared", -1, GROUP)
+    (tmp_path / "image/shared").chmod(0o2775)
+    trees = of_context(tmp_path / "context", Rules(())), of_layers([tmp_path / "image"])
+
+    def of(line):
+        step = applied(line)[1]
+        copier = Copier(step, *trees, dict.fromkeys(step.urls, os.devnull))
+        with tarfile.open(fileobj=io.BytesIO(b"".join(copier.tar()))) as tar:
+            return tar.getmembers()
+
+    return of
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("COPY --link --chown=7 a/d.txt /srv/", "/srv 7:7 755, /srv/d.txt 7:7 644"),
+        ("COPY --link --chmod=600 a/d.txt /srv/", "/srv/d.txt 0:0 600"),
+        ("USER later\nWORKDIR /x", "/x 0:0 755"),
+        ("COPY --chmod=go= a/b /x", "/x 0:0 755, /x/c.py 0:0 600"),
+        ("COPY --chmod=2750 a/b /x", "/x 0:0 750, /x/c.py 0:0 2750"),
+        ("COPY --exclude=*.txt a/*.txt /", "/d.txt 0:0 644"),
+        ("COPY a/none* /x/", ""),
+        ("WORKDIR /shared/x/y", f"/shared/x 0:{GROUP} 2755, /shared/x/y 0:{GROUP} 2755"),
+        (
+            "ADD --chown=7 --chmod=700 p.tar /x/",
+            "/x 7:7 755, /x/implied 0:0 755, /x/implied/f 7:7 644",
+        ),
+    ],
+)
+def test_a_layer_has_these_owners_and_modes(members, line, expected):
+    assert ", ".join(f"{x.name} {x.uid}:{x.gid} {x.mode:o}" for x in members(line)) == expected
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ("a/b", "/a /a/b /a/b/c.py"),
+        ("./a/d.txt", "/a /a/d.txt"),
+        ("**/*.py", "/a /a/b /a/b/c.py"),
+        ("a/./b/c*", "/b /b/c.py"),
+        ("a*/./*.txt", "/d.txt"),
+    ],
+)
+def test_parents_are_kept_from_the_pivot_on(members, source, expected):
+    assert [each.name for each in members(f"COPY --parents {source} /")] == expected.split()
+
+
+def test_a_download_does_not_get_the_time_of_the_build(members):
+    assert [each.mtime for each in members("ADD http://example.invalid/f /")] == [0]
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("COPY none/* /", "none is not in the context"),
+        ("COPY --link --chown=app a /", "--chown needs an ID instead of app"),
+        ("VOLUME []", "cannot be empty"),
+    ],
+)
+def test_what_buildkit_refuses_is_refused(members, line, message):
+    with pytest.raises(ValueError, match=message):
+        members(line)
+
+
+@pytest.mark.parametrize("line", ["ENV A=a b", "HEALTHCHECK CMD []"])
+def test_bad_syntax_is_refused_in_a_stage_that_is_not_built(line):
+    with pytest.raises(BuildError):
+        parse(f"FROM a\n{line}\nFROM b".encode())
+
+
+@pytest.mark.parametrize(("path", "expected"), [("/a/", "/a/"), ("a/", "/a")])
+def test_only_a_relative_working_directory_is_normalised(path, expected):
+    assert applied(f"WORKDIR {path}")[0].config["WorkingDir"] == expected
+
+
+def test_an_exception_for_a_directory_that_is_not_excluded_has_no_effect():
+    assert Rules(["**/*.md", "!docs"]).excludes("docs/a.md")
+    assert not Rules(["*", "**/*.md", "!docs"]).excludes("docs/a.md")
