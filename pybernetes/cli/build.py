@@ -2,11 +2,13 @@
 
 import argparse
 import os
+import signal
 import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from types import FrameType
 from typing import TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs
@@ -78,6 +80,7 @@ def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Pat
     file = data_dirs.expand(arguments.file) if arguments.file else next(found, context / NAMES[0])
     try:
         request = _request(arguments, context, file)
+        signal.signal(signal.SIGTERM, _interrupt)
         if to is not None:
             build_archive(request, names, spec, to, _report, always_pull=arguments.pull)
         elif spec is not None:
@@ -102,6 +105,7 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
         dockerfile=parse(_read(Path("/dev/stdin") if arguments.file == "-" else file)),
         context=context,
         ignored=ignored,
+        hidden=(data_dirs.home(), data_dir(arguments)),
         target=arguments.target,
         arguments={k: v if has else os.environ[k] for k, has, v in given if has or k in os.environ},
         secrets=dict(_secrets(arguments.secret)),
@@ -156,6 +160,12 @@ def _explained(subject: str) -> Iterator[None]:
         yield
     except ValueError as error:
         raise ClusterError(f"{subject}: {error}") from error
+
+
+def _interrupt(_number: int, frame: FrameType | None) -> None:
+    """Clean up as after Ctrl-C, even where that is ignored."""
+    handler = signal.getsignal(signal.SIGINT)
+    (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
 
 
 def _report(line: str) -> None:

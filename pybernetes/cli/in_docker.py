@@ -8,10 +8,11 @@ import tarfile
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryDirectory, TemporaryFile
+from tempfile import TemporaryFile
 
 from pybernetes.cluster import data_dirs, hints, platforms, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
+from pybernetes.linux import IS_LINUX
 from pybernetes.operations.backup import locations
 from pybernetes.operations.backup.destinations import Directory
 from pybernetes.operations.in_docker import container as containers
@@ -134,10 +135,20 @@ def _build(container: Container, arguments: argparse.Namespace, _: list[str]) ->
     platforms.require_linux("`pybernetes build`")
     if arguments.output is not None:
         return int(arguments.command(arguments))
-    with TemporaryDirectory(prefix="pybernetes-") as directory:
-        build.build_image(arguments, existing(arguments), archive := Path(directory, "image.tar"))
+    from pybernetes.operations.build import temporary
+
+    with temporary() as directory:
+        build.build_image(arguments, existing(arguments), archive := directory / "image.tar")
         _load(container, argparse.Namespace(sources=[str(archive)], tag=""), [])
     return 0
+
+
+def _images(container: Container, arguments: argparse.Namespace, command: list[str]) -> None:
+    _run_in_container(container, arguments, command)
+    if "all" in arguments and IS_LINUX:  # `prune`; the build cache is on the host
+        from pybernetes.operations.images import prune_images
+
+        print(f"Freed {prune_images(None, with_names=False) / 1e6:.1f} MB on the host")
 
 
 def _load(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
@@ -174,7 +185,8 @@ def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -
 
 
 HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | None]] = {
-    **dict.fromkeys(("why", "images", "rotate"), _run_in_container),
+    **dict.fromkeys(("why", "rotate"), _run_in_container),
+    "images": _images,
     "doctor": _doctor,
     "status": _status,
     "logs": _logs,

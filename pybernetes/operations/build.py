@@ -6,31 +6,37 @@ It may move this process into new namespaces, so only a command's own process ca
 import asyncio
 import glob
 import os
+import stat
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import gettempdir, mkdtemp
 
 from pybernetes.cluster import data_dirs, host_isolation
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.build.bases import Sources
 from pybernetes.engine.build.builder import Request, build
 from pybernetes.engine.build.cache import Cache
-from pybernetes.engine.host import privileges, recording, restrictions, user_namespace
+from pybernetes.engine.host import folders, privileges, recording, restrictions, user_namespace
 from pybernetes.engine.images import location
 from pybernetes.engine.images.export import export
-from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.engine.images.layer_store import ROOT_KIND, LayerStore, kind
 from pybernetes.engine.images.store import Store
 from pybernetes.engine.spec import ROOT, TRACED, USER, Mode
-from pybernetes.linux import mounting, namespaces, users
+from pybernetes.linux import mounting, namespaces, ownership_records, users
 from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
 from pybernetes.services.nodeagent.core.images.sources import mirrors
 
 from . import images
 
 WITHOUT_FULL = Restriction("a rootless cluster has only one user ID without --full", USE_FULL)
+UNMAPPED = Restriction(
+    "newuidmap cannot map subordinate IDs for this user", "check /etc/subuid and /etc/subgid"
+)
+PRIVATE = ownership_records.Record(0, 0, stat.S_IFDIR | 0o700)
+PREFIX = "pybernetes-build-"
 
 
 def build_for_cluster(
@@ -44,8 +50,8 @@ def build_for_cluster(
     """Build an image, and give it to a cluster's nodes. Raises BuildError and ClusterError."""
     runtime = images.require_images(spec)
     if runtime != "process":
-        with TemporaryDirectory(prefix="pybernetes-") as directory:
-            archive = Path(directory, "image.tar")
+        with temporary() as directory:
+            archive = directory / "image.tar"
             build_archive(request, names, spec, archive, report, always_pull=always_pull)
             images.load_image(spec, str(archive), "")
         return
@@ -53,9 +59,10 @@ def build_for_cluster(
     async def run(sources: Sources, cache: Cache, mode: Mode) -> None:
         assert sources.cluster is not None
         async with build(request, sources, cache, mode, report) as image:
+            cache.layers.flush()  # or a reboot could discard it, after it has taken the names
             sources.cluster.add(image)
             sources.cluster.tag(image, names)
-        sources.cluster.flush()  # otherwise a reboot would discard an image that cannot be pulled
+        sources.cluster.flush()
         sources.cluster.remove_nameless()
 
     with _prepared(spec, always_pull=always_pull) as prepared:
@@ -99,42 +106,66 @@ def _prepared(
     is_in_docker = spec is not None and data_dirs.is_in_docker(spec.data_dir)
     runtime = "docker" if is_in_docker else images.runtime_of(spec) if spec else ""
     sources = replace(_registries(spec), always_pull=always_pull)
-    shared = location.configured() or (spec.image_store if spec and not is_in_docker else None)
+    shared = location.for_builds() or (spec.image_store if spec and not is_in_docker else None)
     if spec and runtime == "process":
         (store := Store(spec.image_store)).open()
         sources = replace(sources, cluster=store)
     elif spec and runtime in ("docker", "cri"):
         sources = replace(sources, runtime=partial(images.saved_by_runtime, spec, runtime))
     mode = _enter(spec if sources.cluster else None)
-    with TemporaryDirectory(prefix="pybernetes-") as spare:
-        cache = Cache(
-            sources.cluster.layers if sources.cluster else LayerStore(shared or Path(spare))
-        )
+    with ExitStack() as stack:
+        if sources.cluster:
+            cache = Cache(sources.cluster.layers)
+        else:
+            cache = Cache(LayerStore(shared or stack.enter_context(temporary())))
         cache.open()
-        cache.layers.sweep()  # first, since a killed build or an old cache may have filled the disk
+        if mode.is_traced and not ownership_records.write(cache.path / "steps", PRIVATE):
+            raise ClusterError(
+                f"the file system of {cache.layers.path} cannot record owners, because it has no"
+                f" extended attributes; choose another directory with {location.VARIABLE}"
+            )
+        cache.layers.flush()  # the layers of a failed build expire only then
+        cache.tidy()  # first, since a killed build or an old cache may have filled the disk
         cache.trim_records()
         yield sources, cache, mode
+
+
+@contextmanager
+def temporary() -> Iterator[Path]:
+    """Yield a temporary directory, after removing those that killed builds have left."""
+    for left in Path(gettempdir()).glob(f"{PREFIX}*"):
+        with suppress(PermissionError), folders.locked(left, folders.EXCLUSIVE) as lock:
+            if lock is not None and os.fstat(lock).st_uid == os.geteuid() and os.listdir(lock):
+                folders.remove(left)
+    with folders.locked(path := Path(mkdtemp(prefix=PREFIX)), folders.SHARED, wait=True):
+        try:
+            yield path
+        finally:
+            folders.remove(path)
 
 
 def _enter(spec: ClusterSpec | None) -> Mode:
     """Get the privileges that keep the owners of files; without them, those are recorded."""
     if not privileges.is_root():
         cause = restrictions.restriction(network=False) or host_isolation.user_id_restriction(spec)
-        if cause or (spec and not spec.is_rootless_full):
+        cause = cause or (WITHOUT_FULL if spec and not spec.is_rootless_full else None)
+        if cause := cause or (None if namespaces.succeeds(_enter_users) else UNMAPPED):
             if not restrictions.can_trace():
-                raise ClusterError(f"cannot build without ptrace, because {cause or WITHOUT_FULL}")
-            recording.cause = cause or WITHOUT_FULL
+                raise ClusterError(f"cannot build without ptrace, because {cause}")
+            recording.cause = cause
             return TRACED
-        on_host = user_namespace.host_ids()
-        users.enter_own()
-        user_namespace.record_entry(on_host)
-        if not user_namespace.has_subordinate_ids():
-            raise ClusterError(
-                "newuidmap cannot map this user's IDs in /etc/subuid and /etc/subgid"
-            )
+        _enter_users()
     namespaces.unshare(namespaces.MOUNT)  # its mounts end with it
     mounting.change("/", mounting.MS.REC | mounting.MS.SLAVE)
-    return ROOT if privileges.is_host_root() else USER
+    return ROOT if kind() == ROOT_KIND else USER
+
+
+def _enter_users() -> None:
+    on_host = user_namespace.host_ids()
+    users.enter_own()
+    user_namespace.record_entry(on_host)
+    if not user_namespace.has_subordinate_ids():
+        raise OSError(UNMAPPED.cause)
 
 
 def _registries(spec: ClusterSpec | None) -> Sources:

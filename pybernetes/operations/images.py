@@ -17,7 +17,7 @@ from pybernetes.engine.build.cache import Cache
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import DIGEST, parse
 from pybernetes.engine.images import load, location
-from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.engine.images.layer_store import BUILDS, LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.primitives.dataclass import dataclass
@@ -103,13 +103,17 @@ def images_of(spec: ClusterSpec) -> list[ImageEntry]:
 
 def space_of(spec: ClusterSpec) -> Space:
     """Return the space that a cluster's image store uses. Raises ClusterError."""
-    store = _store_of(spec)
+    return _space(_store_of(spec))
+
+
+def _space(store: Store) -> Space:
     sizes, referenced = store.layers.sizes()
     own = {layer for each in store.images() for layer in each.image.layers}
-    cached, mounts = store.layers.of_builds(), sum(Cache(store.layers).mount_sizes().values())
-    groups = (own, {*sizes} - referenced - cached, cached - referenced)
-    *totals, built = (sum(sizes.get(each, 0) for each in names) for names in groups)
-    return Space(store.layers.path, sum(sizes.values()) + mounts, *totals, built + mounts)
+    mounts = sum(Cache(store.layers).mount_sizes().values())
+    built = store.layers.of_builds() - referenced
+    groups = (own, {*sizes} - referenced - built, built)
+    *totals, built_bytes = (sum(sizes.get(each, 0) for each in names) for names in groups)
+    return Space(store.layers.path, sum(sizes.values()) + mounts, *totals, built_bytes + mounts)
 
 
 def remove_images(spec: ClusterSpec, references: Sequence[str]) -> Iterator[str]:
@@ -137,7 +141,8 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
 
     Return the freed bytes. `with_names` also removes its unused images that have a name.
     """
-    store = Store(spec.image_store) if spec and (spec.image_store / "names").exists() else None
+    has_store = spec and any((spec.image_store / each).exists() for each in ("names", BUILDS))
+    store = Store(spec.image_store) if spec and has_store else None
     stores = {}
     if (directory := location.configured()) is not None and directory.exists():
         stores[directory] = LayerStore(directory)
@@ -185,9 +190,12 @@ def _store_of(spec: ClusterSpec) -> Store:
     """Return the store of a cluster that uses the process runtime. Raises ClusterError."""
     runtime = runtime_of(spec)
     if runtime != "process":
+        cache = Cache(LayerStore(location.for_builds() or spec.image_store))
+        size_mb = _space(cache).build_cache_bytes / 1e6 if cache.path.exists() else 0
+        note = f". The build cache has {size_mb:.1f} MB, which `pybernetes images prune` frees"
         raise ClusterError(
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
-            " `docker images` or `crictl images`"
+            f" `docker images` or `crictl images`{note if size_mb else ''}"
         )
     store = Store(spec.image_store)
     if spec.data_dir.stat().st_uid == os.geteuid():  # root must create nothing for another user

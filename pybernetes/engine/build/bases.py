@@ -61,7 +61,7 @@ class Bases:
             raise ImageError(f"{name} is for {theirs}, and other architectures are not supported")
         if is_recorded(self.cache.layer(image.layers[0])) and not recording.is_on():
             return replace(image, layers=await ensure_real(self.cache, image.layers, self.locks))
-        if is_outdated(image):
+        if any(is_outdated(replace(image, layers=(each,))) for each in image.layers):
             self.say(
                 f"warning: {name} was not loaded by this kind of build, and may lack its owners"
             )
@@ -71,13 +71,15 @@ class Bases:
         """Prefer what the cluster has loaded or built. Its pulled images may predate --pull."""
         own = self.sources.cluster.find(name) if self.sources.cluster else None
         if own and not own.digest:
-            return await self._held(own)
+            if await self._held(own) is None:  # the registry may have another image of that name
+                raise ImageError("its layers are damaged; load or build it again")
+            return own
         if self.sources.runtime and (saved := await in_thread(self.sources.runtime, name)):
             return await self._imported(*saved)
-        for image in (self.cache.find(name), own):
-            if image and not is_outdated(image) and await self._held(image):
-                return image
-        return None
+        return await self._current(self.cache.find(name)) or await self._current(own)
+
+    async def _current(self, image: StoredImage | None) -> StoredImage | None:
+        return await self._held(image) if image and not is_outdated(image) else None
 
     async def _held(self, image: StoredImage | None) -> StoredImage | None:
         with suppress(DamagedImage):
@@ -88,7 +90,7 @@ class Bases:
 
     async def _imported(self, id: str, save: Callable[[Path], object]) -> StoredImage | None:
         name = str(parse(f"imported:{id.partition(':')[2]}"))
-        if (image := self.cache.find(name)) and not is_outdated(image) and await self._held(image):
+        if image := await self._current(self.cache.find(name)):
             return image
         self.say("copying it from the cluster's runtime")
         with self.cache.layers.temporary() as (directory, _):

@@ -8,11 +8,11 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
 
-from pybernetes.formats.go_json import fields
+from pybernetes.formats.go_json import fields, unmarshal
 from pybernetes.formats.platforms import normalise
 from pybernetes.primitives.dataclass import dataclass
 
@@ -54,6 +54,8 @@ class Request:
     dockerfile: Dockerfile
     context: Path
     ignored: Rules
+    hidden: tuple[Path, ...] = ()
+    """Directories that are no part of the context, like the store."""
     target: str = ""
     arguments: Mapping[str, str]
     secrets: Mapping[str, bytes]
@@ -79,6 +81,7 @@ async def build(
         report(f"  {line}")
 
     proxies = {k: v for k, v in {**os.environ, **request.arguments}.items() if k in PROXIES}
+    hidden = (cache.layers.path, *request.hidden)
     with ExitStack() as locks:
         await layers.ensure_empty(cache, locks)
         engine = Engine(cache.path, stderr=subprocess.DEVNULL)  # its one warning is for pods
@@ -94,7 +97,7 @@ async def build(
             )
             layering = Layering(
                 cache=cache,
-                context=of_context(request.context, request.ignored),
+                context=partial(of_context, request.context, request.ignored, hidden),
                 runner=runner,
                 locks=locks,
                 uses_cache=request.uses_cache,
@@ -152,6 +155,7 @@ class _Builder:
         except BuildError as error:
             raise BuildError(f"ONBUILD of the base: {error}", start.line) from error
         plan, files, history = [], base.files, [*base.history]
+        context = self._layering.context()
         for each in (*(replace(x, line=start.line) for x in triggered), *rest):
             with _failing_at(each):
                 settings = settings.apply(each)
@@ -159,7 +163,7 @@ class _Builder:
                 self._declared |= settings.env.keys() if each.name == "ARG" else set()
                 for source in step.sources if isinstance(step, Copy) and not step.origin else ():
                     if not has_wildcard(source):
-                        self._layering.context.require(clean(source))
+                        context.require(clean(source))
         for each, step, origins in plan:
             with _failing_at(each):
                 users = step.mounts if isinstance(step, Run) else [step] if step else []
@@ -190,7 +194,8 @@ class _Builder:
             image = await self._bases.find(name)
             names = tuple(each for each in image.layers if each != EMPTY_LAYER)
             files = Files(names, manifests.diff_ids(image.document, len(names)), image.size_bytes)
-            history = fields(image.document).get("history") or [{}] * len(names)
+            listed = unmarshal(fields(image.document).get("history"), [{str: object}])
+            history = listed or [{}] * len(names)
             self._built[name] = Built(self._outer.on_image(image.document), files, tuple(history))
         return self._built[name]
 

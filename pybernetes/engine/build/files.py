@@ -6,16 +6,12 @@ A path is absolute and has no trailing slash, so the root is the empty string.
 import os
 import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
 from ..images.merged import visible
 from ..images.unpack import LINKS_MAX
 from .core.patterns import Pattern, Rules, clean, has_wildcard
-
-LISTINGS_MAX = 64
-"""How many directories a tree remembers: a walk needs those above the current one."""
 
 
 class File(NamedTuple):
@@ -39,11 +35,18 @@ class Tree:
         self._root, self._listing = root, listing
         self.has_owners = has_owners
         """Otherwise, all of its files count as root's."""
-        self.children = lru_cache(LISTINGS_MAX)(self._children)
+        self._listed: dict[int, tuple[str, Mapping[str, File]]] = {}
+        """The latest directory of each depth, which is all that a walk needs."""
 
-    def _children(self, path: str) -> Mapping[str, File]:
-        file = self.get(path)
-        return self._listing(path, file) if file and file.is_directory else {}
+    def children(self, path: str) -> Mapping[str, File]:
+        """Return the files in a directory; none if the path is no directory."""
+        if self._listed.get(depth := path.count("/"), (None,))[0] != path:
+            file = self.get(path)
+            self._listed[depth] = (
+                path,
+                self._listing(path, file) if file and file.is_directory else {},
+            )
+        return self._listed[depth][1]
 
     def get(self, path: str) -> File | None:
         """Look up a path, following no symlink."""
@@ -92,10 +95,13 @@ class Tree:
             return [line.split(":") for line in lines if line.count(":") > 2]
 
 
-def of_context(directory: Path, rules: Rules) -> Tree:
+def of_context(directory: Path, rules: Rules, hidden: Sequence[Path]) -> Tree:
+    """Return the context as it is from now on, without some directories of the host."""
+    skipped = {*map(os.path.realpath, hidden)}
+
     def listing(_path: str, file: File) -> dict[str, File]:
         with os.scandir(file.hosts[0]) as entries:
-            return {each.name: _file([each]) for each in entries}
+            return {each.name: _file([each]) for each in entries if each.path not in skipped}
 
     return Tree(File([os.path.realpath(directory)], True), listing, has_owners=False).without(rules)
 

@@ -26,6 +26,8 @@ from .running import Runner
 Record = dict[str, Any]
 """What the cache keeps of a step: its `layers`, `diff_id`, `size` and `created`."""
 BOUND = "/source"
+FORMAT = 1
+"""A part of every key. Raise it when a step would make another layer than it has so far."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +55,8 @@ class Layering:
     """
 
     cache: Cache
-    context: Tree
+    context: Callable[[], Tree]
+    """Lists it anew, because the user may edit it during a slow step."""
     runner: Runner
     locks: ExitStack
     uses_cache: bool
@@ -73,7 +76,7 @@ class Layering:
             return record
         with ExitStack() as stack:
             downloads = await self._download(step, stack)
-            source = self._tree(origin) if origin else self.context
+            source = self._tree(origin) if origin else self.context()
             digest = await self._digest(Copier(step, source, image, downloads))
             if not (record := await self._find(_key(below, digest))):
                 copier = Copier(step, source, image, downloads)
@@ -87,7 +90,7 @@ class Layering:
         binds = [each for each in step.mounts if each.type == "bind"]
 
         def copier_of(mount: Mount) -> Copier:
-            source = self._tree(origins[mount.origin]) if mount.origin else self.context
+            source = self._tree(origins[mount.origin]) if mount.origin else self.context()
             return Copier(Copy(destination=BOUND), source, of_layers(()), whole=mount.source or "/")
 
         def key_with(digests: list[str]) -> str:
@@ -153,7 +156,7 @@ class Layering:
 
 
 def _key(below: Files, *parts: object) -> str:
-    return key_of(layer_name("-"), below.names, *parts)
+    return key_of(FORMAT, layer_name("-"), below.names, *parts)
 
 
 def _record(layer: str, blob: Blob) -> Record:

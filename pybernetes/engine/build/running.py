@@ -3,13 +3,14 @@
 import asyncio
 import os
 import stat
+import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 from pybernetes.linux import ownership_records
 from pybernetes.linux.files import read_if_present
-from pybernetes.linux.mounting import MS, mount, unmount
+from pybernetes.linux.mounting import MS, mount, mount_overlay, unmount
 from pybernetes.linux.ownership_records import Record
 from pybernetes.linux.pids import gone
 from pybernetes.primitives.dataclass import dataclass
@@ -18,11 +19,12 @@ from pybernetes.uninterrupted import finish, in_thread
 from .. import spec
 from ..client import Engine
 from ..container import Container
-from ..host import folders, recording, user_namespace
-from ..images import location
+from ..host import folders, recording, trees, user_namespace
 from ..images.layers import POLL_INTERVAL_S
+from ..images.merged import WHITEOUT
 from ..images.store import layer_name
-from ..logs import POLL_S, LogReader
+from ..logs import CHUNK_BYTES, POLL_S, LogReader
+from ..shim.root import overlay_options
 from ..stopping import stop
 from .cache import Cache, key_of
 from .changes import keep_changes
@@ -49,9 +51,17 @@ class Runner:
 
     def prepare(self, directory: Path, stack: ExitStack) -> None:
         """Make an empty directory fit for an overlay's upper layer, until `stack` is closed."""
-        if not (self.mode.is_traced or location.file_system(directory) in location.LOCAL):
-            mount("tmpfs", directory, "tmpfs", MS.NOSUID)
+        if self.mode.is_traced:
+            return
+        lower, upper, work = (tempfile.mkdtemp(dir=directory) for _ in range(3))
+        options = overlay_options(spec.Spec(self.mode))
+        try:
+            mount_overlay([lower], lower, 0, options, upperdir=upper, workdir=work)
+        except OSError:  # as on overlayfs, or on an older ZFS
+            mount("tmpfs", directory, "tmpfs", MS.NOSUID, "mode=700")
             stack.callback(unmount, directory)
+        else:
+            unmount(lower)
 
     async def run(
         self, step: Run, layers: Sequence[Path], directory: Path, bound: Mapping[Mount, Path]
@@ -170,7 +180,7 @@ class Runner:
             with closing(LogReader(container.log)) as log:
                 while True:
                     state = container.running()  # checked first, so that no output is missed
-                    for line in log.read():
+                    for line in log.read(CHUNK_BYTES if state else None):
                         text = line.text.decode(errors="replace").rstrip("\r\n")
                         self.say(text.rpartition("\r")[2])  # the last state of a progress bar
                     if state is None:
@@ -189,6 +199,7 @@ class Runner:
 
     def _to_layer(self, top: Path, image: Tree, missing: set[str]) -> None:
         """Remove the mount points that the engine has created, and all that is unchanged."""
+        _check_names(str(top))
         for path in sorted(missing, reverse=True):
             host = os.path.realpath(top) + path
             if os.path.realpath(host) == host and os.path.lexists(host):
@@ -200,6 +211,20 @@ class Runner:
             keep_changes(str(top), image)
         for name in {*KERNEL_DIRECTORIES} & {*os.listdir(top)}:
             folders.remove(top / name)
+
+
+def _check_names(top: str, path: str = "") -> None:
+    """Raise ValueError if a layer could not hold the files in a directory."""
+    if path.count("/") > trees.DEPTH_MAX:
+        raise ValueError(f"directories are nested more than {trees.DEPTH_MAX} deep")
+    with os.scandir(top + path) as entries:
+        for each in entries:
+            if each.name.startswith(WHITEOUT):
+                raise ValueError(
+                    f"{path}/{each.name}: in an image, no name can start with {WHITEOUT}"
+                )
+            if each.is_dir(follow_symlinks=False):
+                _check_names(top, f"{path}/{each.name}")
 
 
 def _missing(target: str, image: Tree) -> Iterator[str]:

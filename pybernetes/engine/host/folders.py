@@ -18,6 +18,7 @@ from pybernetes.linux.libc import checked, libc
 
 SHARED, EXCLUSIVE = fcntl.LOCK_SH, fcntl.LOCK_EX
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+FLAT_DEPTH_MAX = 8
 PROGRAM = (sys.executable, "-P", "-m", "pybernetes.engine.host.directories")
 
 
@@ -83,7 +84,22 @@ def remove_own(path: Path) -> None:
         else:
             function(name)
 
-    shutil.rmtree(path, onerror=None if os.geteuid() == 0 else retry)
+    try:
+        shutil.rmtree(path, onerror=None if os.geteuid() == 0 else retry)
+    except RecursionError:  # before Python 3.12
+        _flatten(path)
+        remove_own(path)
+
+
+def _flatten(top: Path) -> None:
+    """Move deeply nested directories to the top."""
+    pending = [(top, 0)]
+    for directory, depth in pending:
+        directory.chmod(0o700)
+        if depth > FLAT_DEPTH_MAX:
+            directory, depth = directory.rename(top / os.urandom(8).hex()), 1
+        children = (each for each in directory.iterdir() if not each.is_symlink() and each.is_dir())
+        pending += [(each, depth + 1) for each in children]
 
 
 def sync(path: Path) -> None:

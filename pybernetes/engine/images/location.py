@@ -52,10 +52,16 @@ def for_new_cluster(own: Path) -> Path | None:
     """Return where a cluster shares its layers; None if it keeps them in its directory `own`."""
     if (directory := configured()) is None or os.environ.get(VARIABLE):
         return directory
-    kind = file_system(parent := _nearest(directory))
+    kind = _file_system(parent := _nearest(directory))
     if parent.stat().st_dev == own.stat().st_dev:
         return directory if kind in (*LOCAL, OVERLAY) else None
     return directory if kind in LOCAL and shutil.disk_usage(parent).free >= FREE_BYTES_MIN else None
+
+
+def for_builds() -> Path | None:
+    """Return where builds keep their layers, unless their cluster has a store."""
+    directory = configured()
+    return directory and for_new_cluster(_nearest(directory))
 
 
 def _home() -> str:
@@ -68,8 +74,7 @@ def _nearest(path: Path) -> Path:
     return next(each for each in (path, *path.parents) if os.path.exists(each))
 
 
-def file_system(path: Path) -> int:
-    """Return the type of a file system, as in LOCAL."""
+def _file_system(path: Path) -> int:
     fields = (ctypes.c_ulong * STATFS_WORDS)()
     checked(libc.statfs(os.fsencode(path), fields), path=path)
     return int(fields[0])

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import tarfile
+import threading
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -64,7 +65,7 @@ def mounted(directory, kind, options):
 
 
 @pytest.mark.core
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_a_signal_ends_the_command_and_the_next_build_removes_what_is_left(project, number):
     project.write("FROM BASE", "COPY . /", "RUN sleep 987654 & echo started; sleep 987654")
     with project.start(project.archive) as build:
@@ -73,7 +74,7 @@ def test_a_signal_ends_the_command_and_the_next_build_removes_what_is_left(proje
         ending = build.stdout.read()
     until(lambda: processes_of(project), [])
     assert subprocess.run(("pgrep", "-f", "sleep 987654"), check=False).returncode == 1
-    if number == signal.SIGINT:
+    if number != signal.SIGKILL:
         assert (build.returncode, ending, project.unfinished) == (
             130,
             "pybernetes: interrupted\n",
@@ -182,6 +183,37 @@ def test_no_path_or_link_leads_out_of_the_context_or_the_image(project):
     inside = {os.path.basename(each) for each in project.image if each.startswith(f"{outside}/")}
     assert inside == {"packed", "dots", "copied", "made", "touched"}
     assert b"of the host" not in project.archive.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        (f"mkdir -p {'a/' * 1200}", "directories are nested more than 256 deep"),
+        ("touch /etc/.wh.passwd", "/etc/.wh.passwd: in an image, no name can start with .wh."),
+    ],
+    ids=["deep", "whiteout"],
+)
+def test_files_that_a_layer_cannot_hold_are_refused_and_removed(project, command, message):
+    project.write("FROM BASE", f"RUN {command}")
+    assert f"Dockerfile:2: RUN: {message}" in project.failure()
+    assert project.unfinished == []
+
+
+def test_a_step_sees_the_context_of_its_own_time_and_never_the_store(project):
+    project.context = project.user.home
+    (project.context / ".dockerignore").write_text("*.tar")
+    (project.context / "moved").mkdir()
+    project.registry.breaks_after, project.registry.resumes = 1, threading.Event()
+    project.registry.content["file"] = b"data"
+    url = f"http://{project.registry.host}/v2/base/blobs/file"
+    project.write("FROM scratch", f"ADD {url} /", "COPY moved /", "COPY . /all")
+    with project.start(project.archive) as build:
+        until(lambda: project.registry.requests)
+        (project.context / "moved/new").touch()
+        project.registry.resumes.set()
+        assert "Built" in build.stdout.read()
+    assert "/new" in project.image
+    assert [each for each in project.image if "/images" in each] == []
 
 
 PEAK = "import os, sys; print(os.wait4(os.spawnvp(1, sys.argv[1], sys.argv[1:]), 0)[2].ru_maxrss)"

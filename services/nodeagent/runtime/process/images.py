@@ -254,8 +254,11 @@ class LocalImages:
         await in_thread(self.store.remove, id)
 
     async def remove_cached(self) -> None:
-        """Remove the layers that no cluster refers to."""
+        """Remove the layers that no cluster refers to, and the cache mounts of builds."""
+        from pybernetes.engine.build.cache import Cache  # only under disk pressure
+
         if self._mode != NEVER:
+            await in_thread(Cache(self.store.layers).trim_mounts, keep_bytes=0)
             await in_thread(self.store.layers.sweep, keep_bytes=0)
 
 
