@@ -37,7 +37,7 @@ def _images(arguments: argparse.Namespace) -> int:
     print(
         f"{_size(space.total_bytes)} in {space.directory}: {_size(space.cluster_bytes)} for this"
         f" cluster, {_size(space.unreferenced_bytes)} for no cluster,"
-        f" {_size(space.build_cache_bytes)} for the build cache",
+        f" {_size(space.build_cache_bytes)} more for the build cache",
         file=sys.stderr,  # scripts read the table
     )
     return 0

@@ -71,10 +71,8 @@ class Runner:
         `directory` is for all its files, and `bound` has the copies that bind mounts show.
         """
         image = of_layers(layers)
-        if self.mode.is_traced:
-            self.say_once(
-                f"warning: RUN is not isolated from your files, because {recording.cause}"
-            )
+        if why := recording.cause:
+            self.say_once(f"warning: RUN is not isolated from your files, because {why.cause}")
         with ExitStack() as stack:
             mounts = await self._mounts(step, directory, bound, stack)
             missing = {x for each in mounts for x in _missing(each.target, image)}

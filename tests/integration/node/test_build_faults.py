@@ -233,4 +233,4 @@ def test_memory_does_not_grow_with_the_context():
             assert project.archive.stat().st_size > directories * 5 << 20
             return int(peak)
 
-    assert peak_kib(20) < 1.1 * peak_kib(2)
+    assert peak_kib(20) - peak_kib(2) < 10 << 10  # its threads' buffers vary by a few MiB
