@@ -18,7 +18,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, suppress
 from itertools import takewhile
 from tarfile import TarInfo
-from typing import IO
+from typing import IO, cast
 
 from isal.isal_zlib import error as IsalError
 
@@ -38,7 +38,8 @@ Member = tuple[TarInfo, IO[bytes] | None]
 """An entry, and the content of a regular file, which is open until the next entry is taken."""
 DIRECTORY = File((), True)
 CAPABILITY = "security.capability"
-DAMAGE = (tarfile.TarError, EOFError, lzma.LZMAError, zlib.error, IsalError)
+ISAL_ERROR = cast("type[Exception]", IsalError)  # its stub declares an instance
+DAMAGE = (tarfile.TarError, EOFError, lzma.LZMAError, zlib.error, ISAL_ERROR)
 
 
 class Copier:

@@ -236,7 +236,7 @@ def _unquoted(text: str) -> str:
 
 
 def _heredoc(match: re.Match[str], lines: Iterator[tuple[int, str]]) -> Heredoc:
-    name, text = expand(match[2].replace("$", r"\$"), {}), []
+    name, text = expand(match[2].replace("$", r"\$"), {}), list[str]()
     for _, line in lines:
         if (line := line.lstrip("\t") if match[1] else line) == name:
             return Heredoc(match[0], name, "".join(text))
