@@ -33,7 +33,7 @@ def members(tmp_path):
     (tmp_path / "context/p.tar").write_bytes(layer(Entry("implied/f")))
     os.chown(tmp_path / "image/shared", -1, GROUP)
     (tmp_path / "image/shared").chmod(0o2775)
-    trees = of_context(tmp_path / "context", Rules(())), of_layers([tmp_path / "image"])
+    trees = of_context(tmp_path / "context", Rules(()), ()), of_layers([tmp_path / "image"])
 
     def of(line):
         step = applied(line)[1]
