@@ -72,7 +72,7 @@ class Rules:
         """Return whether a path is excluded, and the rules that apply to all below it.
 
         As in Docker, a rule that would change nothing for a directory is not passed on: after
-        `**/*.md` and `!docs`, docs/a.md stays excluded.
+        `**/*.pyc` and `!src`, src/a.pyc stays excluded.
         """
         parent, is_excluded = path.rpartition("/")[0], False
         matched = {*self._matches(parent)[1]} if parent else set()
