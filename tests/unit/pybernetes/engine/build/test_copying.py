@@ -108,5 +108,5 @@ def test_only_a_relative_working_directory_is_normalised(path, expected):
 
 
 def test_an_exception_for_a_directory_that_is_not_excluded_has_no_effect():
-    assert Rules(["**/*.md", "!docs"]).excludes("docs/a.md")
-    assert not Rules(["*", "**/*.md", "!docs"]).excludes("docs/a.md")
+    assert Rules(["**/*.pyc", "!src"]).excludes("src/a.pyc")
+    assert not Rules(["*", "**/*.pyc", "!src"]).excludes("src/a.pyc")
