@@ -250,6 +250,7 @@ bench-ratios: clients  ## measure and rewrite every figure of docs/performance.m
 	$(BENCH)ingress.py --rounds 3
 	$(BENCH)network_policy.py --rounds 3
 	$(BENCH)image_store.py
+	$(BENCH)build.py
 	$(BENCH)tracer.py --proot '$(PROOT)'
 	@# make expands the whole recipe first, so this is the time of its start.
 	$(BIN)/python tests/benchmarks/results_page.py --since $(shell date +%s)
