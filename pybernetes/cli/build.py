@@ -116,7 +116,9 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
 def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
     from pybernetes.engine.build.core.steps import options_of
 
-    for options in map(options_of, texts):
+    for text in texts:
+        with _explained("--secret"):
+            options = options_of(text)
         id, kind = options.pop("id", ""), options.pop("type", "")
         source, variable = options.pop("source", ""), options.pop("env", "")
         if options or not id or kind not in ("", "env", "file") or (source and variable):
@@ -135,7 +137,8 @@ def output_of(text: str) -> Path:
     """Parse --output, which may also have Docker's form. Raises ClusterError."""
     from pybernetes.engine.build.core.steps import options_of
 
-    options = options_of(text) if text.startswith(("type=", "dest=")) else {"dest": text}
+    with _explained("--output"):
+        options = options_of(text) if text.startswith(("type=", "dest=")) else {"dest": text}
     text, kind = options.pop("dest", ""), options.pop("type", "docker")
     if options or text in ("", "-") or kind not in ("docker", "oci"):
         raise ClusterError("--output: expected FILE or type=docker,dest=FILE")

@@ -134,9 +134,11 @@ def _prepared(
 def temporary() -> Iterator[Path]:
     """Yield a temporary directory, after removing those that killed builds have left."""
     for left in Path(gettempdir()).glob(f"{PREFIX}*"):
-        with suppress(PermissionError), folders.locked(left, folders.EXCLUSIVE) as lock:
-            if lock is not None and os.fstat(lock).st_uid == os.geteuid() and os.listdir(lock):
-                folders.remove(left)
+        with suppress(FileNotFoundError):  # its build has just ended
+            if left.lstat().st_uid == os.geteuid() and os.listdir(left):  # a new one is empty
+                with folders.locked(left, folders.EXCLUSIVE) as lock:
+                    if lock is not None:
+                        folders.remove(left)
     with folders.locked(path := Path(mkdtemp(prefix=PREFIX)), folders.SHARED, wait=True):
         try:
             yield path

@@ -112,8 +112,8 @@ def _space(store: Store) -> Space:
     mounts = sum(Cache(store.layers).mount_sizes().values())
     built = store.layers.of_builds() - referenced
     groups = (own, {*sizes} - referenced - built, built)
-    *totals, built_bytes = (sum(sizes.get(each, 0) for each in names) for names in groups)
-    return Space(store.layers.path, sum(sizes.values()) + mounts, *totals, built_bytes + mounts)
+    used, unused, cached = (sum(sizes.get(each, 0) for each in names) for names in groups)
+    return Space(store.layers.path, sum(sizes.values()) + mounts, used, unused, cached + mounts)
 
 
 def remove_images(spec: ClusterSpec, references: Sequence[str]) -> Iterator[str]:

@@ -82,8 +82,10 @@ class Bases:
         return await self._held(image) if image and not is_outdated(image) else None
 
     async def _held(self, image: StoredImage | None) -> StoredImage | None:
+        if image is None:
+            return None
         with suppress(DamagedImage):
-            if image and await in_thread(self.cache.hold_all, image, self.locks):
+            if await in_thread(self.cache.hold_all, image, self.locks):
                 self.cache.use(image)
                 return image
         return None

@@ -8,7 +8,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -93,7 +93,6 @@ async def build(
                 secrets=request.secrets,
                 proxies=proxies,
                 say=say,
-                say_once=lru_cache(say),
             )
             layering = Layering(
                 cache=cache,

@@ -11,6 +11,7 @@ import lzma
 import os
 import posixpath
 import stat
+import sys
 import tarfile
 import time
 import zlib
@@ -34,12 +35,17 @@ from .core.patterns import Rules, clean, has_wildcard
 from .core.steps import Copy, changed_mode, parse_id
 from .files import File, Tree, resolve
 
+if sys.version_info >= (3, 14):
+    from compression.zstd import ZstdError
+else:
+    from backports.zstd import ZstdError
+
 Member = tuple[TarInfo, IO[bytes] | None]
 """An entry, and the content of a regular file, which is open until the next entry is taken."""
 DIRECTORY = File((), True)
 CAPABILITY = "security.capability"
 ISAL_ERROR = cast("type[Exception]", IsalError)  # its stub declares an instance
-DAMAGE = (tarfile.TarError, EOFError, lzma.LZMAError, zlib.error, ISAL_ERROR)
+DAMAGE = (tarfile.TarError, EOFError, lzma.LZMAError, zlib.error, ISAL_ERROR, ZstdError)
 
 
 class Copier:

@@ -6,6 +6,7 @@ import stat
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
+from dataclasses import field
 from pathlib import Path
 
 from pybernetes.linux import ownership_records
@@ -33,7 +34,7 @@ from .files import Tree, of_layers, resolve
 
 HOSTNAME = "pybernetes-build"
 CAPABILITIES = (0, 1, 3, 4, 5, 6, 7, 8, 10, 13, 18, 27, 29, 31)
-"""Docker's default set."""
+"""Docker's default set, by the numbers of capabilities(7)."""
 KERNEL_DIRECTORIES = ("dev", "proc", "sys")
 
 
@@ -47,7 +48,12 @@ class Runner:
     secrets: Mapping[str, bytes]
     proxies: Mapping[str, str]
     say: Callable[[str], None]
-    say_once: Callable[[str], None]
+    said: set[str] = field(default_factory=set)
+
+    def say_once(self, line: str) -> None:
+        if line not in self.said:
+            self.said.add(line)
+            self.say(line)
 
     def prepare(self, directory: Path, stack: ExitStack) -> None:
         """Make an empty directory fit for an overlay's upper layer, until `stack` is closed."""

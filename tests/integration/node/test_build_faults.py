@@ -3,7 +3,6 @@
 import os
 import random
 import signal
-import subprocess
 import sys
 import tarfile
 import threading
@@ -15,6 +14,7 @@ import pytest
 
 from pybernetes.engine.client import RUN, SERVE, shims
 from pybernetes.engine.host import folders
+from pybernetes.linux.pids import read_proc_file
 from tests.support.builds import images
 from tests.support.builds.projects import project_in
 from tests.support.image_layers import Entry, layer, link
@@ -67,13 +67,15 @@ def mounted(directory, kind, options):
 @pytest.mark.core
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_a_signal_ends_the_command_and_the_next_build_removes_what_is_left(project, number):
-    project.write("FROM BASE", "COPY . /", "RUN sleep 987654 & echo started; sleep 987654")
+    time_s = f"98765{os.getpid() % 10000}"  # no other test's command has this number
+    project.write("FROM BASE", "COPY . /", f"RUN sleep {time_s} & echo started; sleep {time_s}")
     with project.start(project.archive) as build:
         next(line for line in build.stdout if line == "  started\n")
         build.send_signal(number)
         ending = build.stdout.read()
     until(lambda: processes_of(project), [])
-    assert subprocess.run(("pgrep", "-f", "sleep 987654"), check=False).returncode == 1
+    pids = (int(each) for each in os.listdir("/proc") if each.isdigit())
+    assert [each for each in pids if time_s in (read_proc_file(each, "cmdline") or "")] == []
     if number != signal.SIGKILL:
         assert (build.returncode, ending, project.unfinished) == (
             130,

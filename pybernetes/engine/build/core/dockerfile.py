@@ -30,6 +30,7 @@ CHOICES: Final = {
     "network": ("default", "host"),
     "security": ("sandbox",),
 }
+INSTRUCTIONS_MAX = 1000
 DIRECTIVE = re.compile(r"(?i)\s*#\s*(syntax|escape|check)\s*=\s*(.+?)\s*")
 FRONTEND = re.compile(r"(?:[^/]+/)*docker/dockerfile(?:-upstream)?(?:[:@].*)?")
 QUOTED = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
@@ -140,8 +141,10 @@ def parse(data: bytes) -> Dockerfile:
     with at_line(1):
         lines = lines_of(data)
     result = Dockerfile(directives := _directives(lines), [], [])
-    for each in instructions(lines, directives.get("escape", "\\")):
+    for count, each in enumerate(instructions(lines, directives.get("escape", "\\"))):
         with at_line(each.line):
+            if count == INSTRUCTIONS_MAX:
+                raise ValueError(f"there are more than {INSTRUCTIONS_MAX} instructions")
             if each.name == "FROM":
                 result.stages.append(Stage(_stage_name(each, result.stages), []))
             elif each.name in ("ENV", "LABEL"):

@@ -6,12 +6,9 @@ Source: Docker's manual, "Build context"; Go's path.Match.
 import posixpath
 import re
 from collections.abc import Iterable
-from functools import lru_cache
 
 TOKEN = re.compile(r"(?s)\*\*/?|\\.|\[\^?(?:\\.|[^]\\])+\]|.")
 WILDCARD = re.compile(r"(?:\\.|[^\\])*?[*?[]")
-PATHS_MAX = 1024
-"""How many paths the rules remember: a walk needs the directories above the current one."""
 
 
 def clean(path: str) -> str:
@@ -62,25 +59,29 @@ class Rules:
                 raise ValueError("a pattern must follow !")
             pattern = Pattern(posixpath.normpath(text).lstrip("/"))
             self._rules.append((pattern, not line.startswith("!")))
-        self._matches = lru_cache(PATHS_MAX)(self._find_matches)
+        self._latest: dict[int, tuple[str, bool, set[int]]] = {}
+        """The last result of each depth: a walk needs those of the directories above it."""
 
     def excludes(self, path: str) -> bool:
         """Return whether a relative path is excluded."""
-        return bool(self._rules) and self._matches(path)[0]
+        return bool(self._rules) and self._matches(path)[1]
 
-    def _find_matches(self, path: str) -> tuple[bool, set[int]]:
-        """Return whether a path is excluded, and the rules that apply to all below it.
+    def _matches(self, path: str) -> tuple[str, bool, set[int]]:
+        """Return a path, whether it is excluded, and the rules that apply to all below it.
 
         As in Docker, a rule that would change nothing for a directory is not passed on: after
         `**/*.pyc` and `!src`, src/a.pyc stays excluded.
         """
+        if (latest := self._latest.get(path.count("/"))) and latest[0] == path:
+            return latest
         parent, is_excluded = path.rpartition("/")[0], False
-        matched = {*self._matches(parent)[1]} if parent else set()
+        matched = {*self._matches(parent)[2]} if parent else set()
         for index, (pattern, excludes) in enumerate(self._rules):
             if index in matched or (excludes != is_excluded and pattern.matches(path)):
                 matched.add(index)
                 is_excluded = excludes
-        return is_excluded, matched
+        self._latest[path.count("/")] = result = path, is_excluded, matched
+        return result
 
     def may_include_below(self, directory: str) -> bool:
         """Return whether an excluded directory must be searched."""

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final, Self
 
-from pybernetes.formats.go_json import fields
+from pybernetes.formats.go_json import fields, unmarshal
 from pybernetes.machinery import durations
 from pybernetes.primitives.dataclass import dataclass
 
@@ -20,10 +20,12 @@ from .patterns import clean
 from .steps import Copy, Run, command_of, copy_of, mount_of
 from .words import expand
 
-KEYS: Final = (
-    *("ArgsEscaped", "Cmd", "Entrypoint", "Env", "ExposedPorts", "Healthcheck", "Labels"),
-    *("OnBuild", "Shell", "StopSignal", "User", "Volumes", "WorkingDir"),
-)
+INHERITED: Final = {
+    "ArgsEscaped": bool,
+    **{key: [str] for key in ("Cmd", "Entrypoint", "Env", "OnBuild", "Shell")},
+    **{key: {str: object} for key in ("ExposedPorts", "Healthcheck", "Labels", "Volumes")},
+    **dict.fromkeys(("StopSignal", "User", "WorkingDir"), str),
+}
 """What an image inherits of its base's configuration."""
 PORTS = re.compile(r"(?:.*:)?(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp|))?")
 PORT_MAX = 65535
@@ -50,8 +52,8 @@ class Settings:
 
     def on_image(self, document: Any) -> Self:
         """Start a stage from an image config; `self` is the state before the first stage."""
-        inherited = fields(fields(document).get("config"))
-        config = {key: inherited[key.lower()] for key in KEYS if inherited.get(key.lower())}
+        inherited = unmarshal(fields(document).get("config"), INHERITED, folds_case=True)
+        config = {key: value for key, value in inherited.items() if value}
         env = {**configuration(document).env}
         env.setdefault("PATH", STANDARD_PATH)
         config["Env"], author = _format(env), fields(document).get("author") or ""

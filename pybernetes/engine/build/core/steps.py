@@ -5,6 +5,8 @@ import posixpath
 import re
 import stat
 from collections.abc import Callable, Mapping
+from functools import reduce
+from operator import or_
 from typing import Final
 
 from pybernetes.primitives.dataclass import dataclass
@@ -21,7 +23,7 @@ SCRIPTS = "/dev/pipes"
 """Where a RUN finds its here-document, if that starts with `#!`."""
 MOUNT_OPTIONS: Final = {
     "bind": "from source target ro",
-    "cache": "id sharing target ro mode uid gid",
+    "cache": "id sharing from source target ro mode uid gid",
     "secret": "id source env required target ro mode uid gid",
     "tmpfs": "size target",
 }
@@ -116,6 +118,8 @@ def copy_of(instruction: Instruction, env: Mapping[str, str], working_dir: str) 
         raise ValueError("--checksum must be sha256: and 64 hexadecimal digits")
     if "$" in flag("from"):
         raise ValueError("--from has no variables; name the image in `FROM $IMAGE AS NAME`")
+    if any("$" in each for each in instruction.flags.get("exclude", ())):
+        raise ValueError("--exclude has no variables")
     changed_mode(0, mode := value(flag("chmod")))
     is_directory = destination.rpartition("/")[2] in ("", ".")
     return Copy(
@@ -156,7 +160,7 @@ def changed_mode(mode: int, change: str) -> int:
 
 
 def _union(bits: Mapping[str, int], letters: str) -> int:
-    return bits[letters[0]] | _union(bits, letters[1:]) if letters else 0
+    return reduce(or_, (bits[each] for each in letters), 0)
 
 
 def command_of(instruction: Instruction) -> tuple[str, str]:
@@ -170,7 +174,10 @@ def command_of(instruction: Instruction) -> tuple[str, str]:
 
 def options_of(text: str) -> dict[str, str]:
     """Parse a list such as `type=cache,target=/x,ro`. A key without a value is `true`."""
-    pairs = (each.partition("=") for each in next(csv.reader([text]), ()))
+    try:
+        pairs = [each.partition("=") for each in next(csv.reader([text]), ())]
+    except csv.Error as error:
+        raise ValueError(f"invalid options: {error}") from error
     return {ALIASES.get(k.lower(), k.lower()): v if has else "true" for k, has, v in pairs}
 
 
@@ -199,7 +206,7 @@ def mount_of(text: str, value: Expand, working_dir: str) -> Mount:
     if not (size := re.fullmatch(r"(?i)(\d+ ?[kmgt]?)i?b?|", get("size", ""))):
         raise ValueError(f"size={get('size')} is not a size, such as 64m")
     return Mount(
-        type=kind,
+        type="bind" if get("from") else kind,  # such a cache starts anew with each step
         target=target,
         id=id,
         origin=get("from", ""),

@@ -41,6 +41,7 @@ def test_a_file_from_windows_is_the_same_dockerfile(encoding):
         ("FROM a\nONBUILD COPY --new a b", 2, "COPY --new is not supported"),
         ("FROM a\nCOPY --from a b", 2, "--from needs a value, as in --from=VALUE"),
         ("FROM a\nRUN <<END\na\n END", 2, "the here-document has no last line END"),
+        pytest.param("FROM a\n" * 1001, 1001, "there are more than 1000 instructions", id="long"),
         ("FROM a AS b\nFROM a AS B", 2, "there is already a stage b"),
     ],
 )
@@ -54,7 +55,8 @@ def test_what_cannot_be_built_is_refused_with_its_line(text, line, message):
     ("lines", "message"),
     [
         ("ADD https://example.com/a.git /", "a Git repository is not supported"),
-        ("RUN --mount=type=cache,from=a,target=/a b", "type=cache does not support from"),
+        ("RUN --mount=type=cache,size=1,target=/a b", "type=cache does not support size"),
+        ("COPY --exclude=$A a b", "--exclude has no variables"),
         ("COPY --chmod=rwx a b", "neither an octal nor a symbolic mode"),
         ("EXPOSE 65536", "65536 is not a port"),
         ("HEALTHCHECK --interval=5 CMD a", "--interval=5 is invalid"),
@@ -67,6 +69,21 @@ def test_what_cannot_be_built_is_refused_with_its_line(text, line, message):
 def test_an_invalid_argument_is_named(lines, message):
     with pytest.raises(ValueError, match=message):
         last_step(lines)
+
+
+def test_a_malformed_base_is_refused():
+    with pytest.raises(ValueError, match=r"cannot unmarshal string into Go struct field \.Shell"):
+        Settings(config={}, env={}, given={}, outer={}).on_image({"config": {"shell": "bash"}})
+
+
+def test_a_cache_from_a_stage_is_a_writable_copy():
+    (mount,) = last_step("RUN --mount=type=cache,from=a,source=/b,target=/c true").mounts
+    assert (mount.type, mount.origin, mount.source, mount.is_read_only) == (
+        "bind",
+        "a",
+        "/b",
+        False,
+    )
 
 
 def test_a_command_gets_the_declared_arguments_only():
@@ -89,7 +106,7 @@ def test_variables_are_substituted_as_in_a_shell(word, value):
 
 def test_the_last_pattern_that_matches_a_path_or_its_directory_decides():
     rules = Rules(["*.md", "**/*.pyc", "/build/", "!build/keep", "", " !README.md "])
-    paths = ("a.md", "docs/a.md", "README.md", "a.pyc", "a/b/c.pyc", "build/a/b", "build/keep/a")
+    paths = ("a.md", "sub/a.md", "README.md", "a.pyc", "a/b/c.pyc", "build/a/b", "build/keep/a")
     assert [*filter(rules.excludes, paths)] == ["a.md", "a.pyc", "a/b/c.pyc", "build/a/b"]
     assert [*filter(rules.may_include_below, ("build", "buil", "other"))] == ["build"]
 
