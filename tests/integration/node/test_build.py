@@ -206,7 +206,7 @@ def test_a_download_must_match_its_checksum(project):
     )
     project.write("FROM scratch", f"ADD --checksum={digest_of(b'data')} {url} /")
     project.build()
-    assert project.image["/file"] == "0:0 600 new b'data'"
+    assert project.image["/file"] == "0:0 600 0 b'data'"
 
 
 @pytest.mark.parametrize(

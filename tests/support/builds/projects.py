@@ -64,11 +64,17 @@ class Project:
         assert result.returncode == 1, result.stderr
         return result.stderr.replace(f"{self.context}/", "")
 
-    def start(self, archive: Path) -> "subprocess.Popen[str]":
-        """Start a build, whose output is on stdout."""
-        command = (*self.prefix, str(PYBERNETES), "build", f"-o={archive}", str(self.context))
+    @contextmanager
+    def start(self, archive: Path) -> Iterator["subprocess.Popen[str]"]:
+        """Yield a build, whose output is on stdout. It gets SIGINT even if the tests ignore it."""
+        build = (str(PYBERNETES), "build", f"-o={archive}", str(self.context))
+        command = (*self.prefix, "env", "--default-signal=INT", *build)
         pipe, same = subprocess.PIPE, subprocess.STDOUT
-        return subprocess.Popen(command, stdout=pipe, stderr=same, text=True)
+        with subprocess.Popen(command, stdout=pipe, stderr=same, text=True) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
 
     @property
     def image(self) -> images.Facts:

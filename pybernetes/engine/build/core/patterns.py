@@ -44,7 +44,7 @@ def _translate(token: str, *, is_last: bool) -> str:
     if token.startswith("**"):
         return ".*" if is_last else "(?:.*/)?"
     if token.startswith("["):
-        return "[" + re.sub(r"\\.|[[&|~]", lambda x: re.escape(x[0][-1]), token[1:])
+        return "[" + re.sub(r"\\.|[\[&|~]", lambda x: re.escape(x[0][-1]), token[1:])
     return {"*": "[^/]*", "?": "[^/]"}.get(token) or re.escape(token[-1])
 
 

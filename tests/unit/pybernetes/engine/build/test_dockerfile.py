@@ -105,7 +105,7 @@ def test_variables_are_substituted_as_in_a_shell(word, value):
 
 
 def test_the_last_pattern_that_matches_a_path_or_its_directory_decides():
-    rules = Rules(["*.md", "**/*.pyc", "/build/", "!build/keep", "", " !README.md "])
+    rules = Rules(["*.m[d&]", "**/*.pyc", "/build/", "!build/keep", "", " !README.md "])
     paths = ("a.md", "sub/a.md", "README.md", "a.pyc", "a/b/c.pyc", "build/a/b", "build/keep/a")
     assert [*filter(rules.excludes, paths)] == ["a.md", "a.pyc", "a/b/c.pyc", "build/a/b"]
     assert [*filter(rules.may_include_below, ("build", "buil", "other"))] == ["build"]
