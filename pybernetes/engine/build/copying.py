@@ -43,6 +43,7 @@ else:
 Member = tuple[TarInfo, IO[bytes] | None]
 """An entry, and the content of a regular file, which is open until the next entry is taken."""
 DIRECTORY = File((), True)
+KINDS = ("file", "directory")
 CAPABILITY = "security.capability"
 ISAL_ERROR = cast("type[Exception]", IsalError)  # its stub declares an instance
 DAMAGE = (tarfile.TarError, EOFError, lzma.LZMAError, zlib.error, ISAL_ERROR, ZstdError)
@@ -156,8 +157,8 @@ class Copier:
         if stat.S_ISSOCK((found := os.lstat(file.hosts[0])).st_mode):
             return
         if (old := self._get(to)) and old.is_directory != file.is_directory:
-            kinds = ("file", "directory")[:: 1 if old.is_directory else -1]
-            raise ValueError(f"{path[1:]} is a {kinds[0]}, but {to} is a {kinds[1]} in the image")
+            new, there = ("symlink" if x.target else KINDS[x.is_directory] for x in (file, old))
+            raise ValueError(f"{path[1:]} is a {new}, but {to} is a {there} in the image")
         info = _header(file.hosts[0], found, has_owner=tree.has_owners)
         self._placed(info, to, file.target, self._step.mode)
         is_linked = info.isreg() and found.st_nlink > 1
