@@ -16,7 +16,7 @@ from .spec import CLUSTERS, ClusterError
 
 COMMANDS = (
     *("up", "down", "status", "why", "doctor", "logs", "console", "env", "kubeconfig", "load"),
-    *("images prune", "images remove", "images", "save"),
+    *("images prune", "images remove", "images", "build", "save"),
     *("chaos", "monitoring", "backup", "restore", "recover", "join", "leave", "remove"),
     *("install", "uninstall", "supervise", "rotate start", "rotate finish", "rotate"),
     *("token create", "token list", "token revoke", "token"),

@@ -162,7 +162,7 @@ def check_commands(host):
     host.run("load", IMAGE, "--as=other:1")
     (unpacked / "Dockerfile").write_text(f"FROM {IMAGE}\nRUN echo built >/file")
     machine.pybernetes("build", "--tag=built:1", str(unpacked))
-    assert "`pybernetes build`" in host.attempt("build", "--tag=built:2", unpacked).stderr
+    assert "`pybernetes build" in host.attempt("build", "--tag=built:2", unpacked).stderr
     assert "built:1" in host.run("images")
     machine.run("docker", "image", "rm", IMAGE)
     assert "other:1" in host.run("images", "--name=default")
