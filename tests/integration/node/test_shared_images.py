@@ -97,7 +97,7 @@ def test_layers_are_shared_outlive_their_clusters_and_are_freed_on_request(
     assert one.run("images", "prune") == "Freed 0.0 MB\n"
     two.run("down", "--purge")
     summary = f"3.0 MB in {location.configured()}: 2.0 MB for this cluster, 1.0 MB for no cluster"
-    assert one.run("images").splitlines()[-1] == summary
+    assert one.run("images").splitlines()[-1] == f"{summary}, 0.0 MB more for the build cache"
     one.load("app:2", "base", "third")
     assert one.run("images", "remove", "app:2").endswith("app:2; the image has another name\n")
     one.run("images", "remove", one.run("images").splitlines()[1].split()[1])
