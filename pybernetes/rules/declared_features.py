@@ -1,0 +1,44 @@
+"""The features in a Node's `status.declaredFeatures`, and which of them a pod requires.
+
+A PodSpec is the typed view of `pybernetes.api`, which this layer may not import. Alpha features
+are left out, since no pod can use them. Source: k8s.io/component-helpers/nodedeclaredfeatures.
+"""
+
+from typing import Any, Final
+
+from pybernetes.machinery import quantity
+
+GATE: Final = "NodeDeclaredFeatures"
+RESTART_ALL: Final = "RestartAllContainersOnContainerExits"
+POD_RESIZE: Final = "InPlacePodLevelResourcesVerticalScaling"
+INIT_RESIZE: Final = "InPlacePodVerticalScalingInitContainers"
+
+
+def required_by(spec: Any) -> tuple[str, ...]:
+    """Return the features that a node must declare to run a pod."""
+    for container in (*spec.init_containers, *spec.containers):
+        for rule in container.restart_policy_rules:
+            if rule.action == "RestartAllContainers":
+                return (RESTART_ALL,)
+    return ()
+
+
+def required_by_update(old: Any, new: Any) -> tuple[str, ...]:
+    """Return the features, sorted, that a pod's node must declare for a change of its spec."""
+    required = [] if _are_equal(old.resources, new.resources) else [POD_RESIZE]
+    if any(
+        before.restart_policy != "Always" and not _are_equal(before.resources, after.resources)
+        for before, after in zip(old.init_containers, new.init_containers, strict=False)
+    ):
+        required.append(INIT_RESIZE)
+    return tuple(required)
+
+
+def _are_equal(one: Any, other: Any) -> bool:
+    if one is None or other is None:
+        return one is other
+    return (
+        quantity.are_equal(one.requests, other.requests)
+        and quantity.are_equal(one.limits, other.limits)
+        and one.claims == other.claims
+    )
