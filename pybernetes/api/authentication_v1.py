@@ -64,6 +64,7 @@ class TokenRequestSpec(
     audiences: tuple[str, ...] = ()
     expiration_seconds: int | None = None
     bound_object_ref: BoundObjectReference | None = None
+    attestations: dict[str, tuple[str, ...]] = {}
 
 
 class TokenRequestStatus(

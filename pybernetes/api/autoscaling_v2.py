@@ -224,6 +224,7 @@ class HorizontalPodAutoscalerCondition(
     last_transition_time: datetime | None = None
     reason: str = ""
     message: str = ""
+    observed_generation: int | None = None
 
 
 class HorizontalPodAutoscalerStatus(

@@ -11,6 +11,7 @@ from pybernetes.machinery.resource import Resource
 from ._names import json_name
 from .core_v1 import ObjectReference, PodTemplateSpec
 from .meta_v1 import LabelSelector, ListMeta, ObjectMeta
+from .scheduling_v1alpha3 import WorkloadPodGroupDisruptionMode, WorkloadPodGroupResourceClaim, WorkloadPodGroupSchedulingConstraints, WorkloadPodGroupSchedulingPolicy
 
 
 class PodFailurePolicyOnExitCodesRequirement(
@@ -67,6 +68,17 @@ class SuccessPolicy(
     rules: tuple[SuccessPolicyRule, ...] = ()
 
 
+class JobSchedulingConfiguration(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """How a Job's pods are scheduled as a group."""
+
+    scheduling_policy: WorkloadPodGroupSchedulingPolicy | None = None
+    scheduling_constraints: WorkloadPodGroupSchedulingConstraints | None = None
+    disruption_mode: WorkloadPodGroupDisruptionMode | None = None
+    resource_claims: tuple[WorkloadPodGroupResourceClaim, ...] = ()
+
+
 class JobSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
@@ -88,6 +100,7 @@ class JobSpec(
     suspend: bool | None = None
     pod_replacement_policy: str | None = None
     managed_by: str | None = None
+    scheduling: JobSchedulingConfiguration | None = None
 
 
 class JobTemplateSpec(

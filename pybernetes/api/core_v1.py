@@ -319,6 +319,7 @@ class ClusterTrustBundleProjection(
     label_selector: LabelSelector | None = None
     optional: bool | None = None
     path: str = ""
+    user: int | None = None
 
 
 class ComponentCondition(
@@ -423,6 +424,7 @@ class KeyToPath(
     key: str = ""
     path: str = ""
     mode: int | None = None
+    user: int | None = None
 
 
 class ConfigMapProjection(
@@ -444,6 +446,7 @@ class ConfigMapVolumeSource(
     items: tuple[KeyToPath, ...] = ()
     default_mode: int | None = None
     optional: bool | None = None
+    default_user: int | None = None
 
 
 class ContainerPort(
@@ -597,6 +600,7 @@ class VolumeMount(
     sub_path: str = ""
     mount_propagation: str | None = None
     sub_path_expr: str = ""
+    bind_mount_options: tuple[str, ...] = ()
 
 
 class VolumeDevice(
@@ -635,6 +639,7 @@ class HTTPGetAction(
     host: str = ""
     scheme: str = ""
     http_headers: tuple[HTTPHeader, ...] = ()
+    protocol: str | None = None
 
 
 class TCPSocketAction(
@@ -653,6 +658,7 @@ class GRPCAction(
 
     port: int = 0
     service: str | None = None
+    mode: str | None = None
 
 
 class Probe(
@@ -947,6 +953,7 @@ class DownwardAPIVolumeFile(
     field_ref: ObjectFieldSelector | None = None
     resource_field_ref: ResourceFieldSelector | None = None
     mode: int | None = None
+    user: int | None = None
 
 
 class DownwardAPIProjection(
@@ -964,6 +971,7 @@ class DownwardAPIVolumeSource(
 
     items: tuple[DownwardAPIVolumeFile, ...] = ()
     default_mode: int | None = None
+    default_user: int | None = None
 
 
 class EmptyDirVolumeSource(
@@ -973,6 +981,7 @@ class EmptyDirVolumeSource(
 
     medium: str = ""
     size_limit: str | None = None
+    mode: int | None = None
 
 
 class EndpointAddress(
@@ -1214,6 +1223,15 @@ class EventList(
     kind: str = field(default_factory=lambda: "EventList")
     metadata: ListMeta = ListMeta()
     items: tuple[Event, ...] = ()
+
+
+class EvictionResponder(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """A controller that responds to a request to evict a pod."""
+
+    name: str = ""
+    priority: int | None = None
 
 
 class FCVolumeSource(
@@ -1562,6 +1580,14 @@ class NodeConfigSource(
     config_map: ConfigMapNodeConfigSource | None = None
 
 
+class NodePodPreemptionPolicy(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """Restricts the preemption of pods on a node."""
+
+    disable_resize_preemption: tuple[str, ...] = ()
+
+
 class NodeSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
@@ -1574,6 +1600,7 @@ class NodeSpec(
     taints: tuple[Taint, ...] = ()
     config_source: NodeConfigSource | None = None
     external_id: str = ""
+    pod_preemption_policy: NodePodPreemptionPolicy | None = None
 
 
 class NodeCondition(
@@ -1630,6 +1657,7 @@ class NodeSystemInfo(
     operating_system: str = ""
     architecture: str = ""
     swap: NodeSwapStatus | None = None
+    running_in_user_namespace: bool | None = None
 
 
 class NodeConfigStatus(
@@ -1705,6 +1733,25 @@ class Node(
     status: NodeStatus = NodeStatus()
 
 
+class NodeAllocatableMappedResources(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """An amount of a node resource that a ResourceClaim provides."""
+
+    name: str = ""
+    quantity: str | None = None
+
+
+class NodeAllocatableOverheadResources(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """An amount of a node resource that a ResourceClaim's devices need."""
+
+    name: str = ""
+    per_pod: str | None = None
+    per_container: str | None = None
+
+
 class NodeAllocatableResourceClaimStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
@@ -1713,6 +1760,8 @@ class NodeAllocatableResourceClaimStatus(
     resource_claim_name: str = ""
     containers: tuple[str, ...] = ()
     resources: dict[str, str] = {}
+    mapping: tuple[NodeAllocatableMappedResources, ...] = ()
+    overhead: tuple[NodeAllocatableOverheadResources, ...] = ()
 
 
 class NodeList(
@@ -1908,6 +1957,25 @@ class PersistentVolumeClaimCondition(
     message: str = ""
 
 
+class VolumeHealthCondition(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """A problem of a volume."""
+
+    status: str = ""
+    reason: str = ""
+    message: str = ""
+
+
+class VolumeHealthStatus(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """The health of a volume."""
+
+    health_conditions: tuple[VolumeHealthCondition, ...] = ()
+    last_transition_time: datetime | None = None
+
+
 class PersistentVolumeClaimStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
@@ -1921,6 +1989,7 @@ class PersistentVolumeClaimStatus(
     allocated_resource_statuses: dict[str, str] = {}
     current_volume_attributes_class_name: str | None = None
     modify_volume_status: ModifyVolumeStatus | None = None
+    health_status: VolumeHealthStatus | None = None
 
 
 class PersistentVolumeClaim(
@@ -2007,6 +2076,7 @@ class SecretVolumeSource(
     items: tuple[KeyToPath, ...] = ()
     default_mode: int | None = None
     optional: bool | None = None
+    default_user: int | None = None
 
 
 class RBDVolumeSource(
@@ -2042,6 +2112,7 @@ class ServiceAccountTokenProjection(
     audience: str = ""
     expiration_seconds: int | None = None
     path: str = ""
+    user: int | None = None
 
 
 class PodCertificateProjection(
@@ -2056,6 +2127,7 @@ class PodCertificateProjection(
     key_path: str = ""
     certificate_chain_path: str = ""
     user_annotations: dict[str, str] = {}
+    user: int | None = None
 
 
 class VolumeProjection(
@@ -2078,6 +2150,7 @@ class ProjectedVolumeSource(
 
     sources: tuple[VolumeProjection, ...] = ()
     default_mode: int | None = None
+    default_user: int | None = None
 
 
 class ScaleIOVolumeSource(
@@ -2311,6 +2384,7 @@ class PodSpec(
     resources: ResourceRequirements | None = None
     hostname_override: str | None = None
     scheduling_group: PodSchedulingGroup | None = None
+    eviction_responders: tuple[EvictionResponder, ...] = ()
 
 
 class PodCondition(
@@ -2353,6 +2427,16 @@ class PodExtendedResourceClaimStatus(
     resource_claim_name: str = ""
 
 
+class PodVolumeHealth(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """The health of one volume of a pod."""
+
+    name: str = ""
+    health_conditions: tuple[VolumeHealthCondition, ...] = ()
+    last_transition_time: datetime | None = None
+
+
 class PodStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
@@ -2379,6 +2463,7 @@ class PodStatus(
     allocated_resources: dict[str, str] = {}
     resources: ResourceRequirements | None = None
     node_allocatable_resource_claim_statuses: tuple[NodeAllocatableResourceClaimStatus, ...] = ()
+    volume_health: tuple[PodVolumeHealth, ...] = ()
 
 
 class Pod(

@@ -9,6 +9,15 @@ from msgspec import Struct, field
 from ._names import json_name
 
 
+class GroupResource(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """A resource of an API group, in any version."""
+
+    group: str = ""
+    resource: str = ""
+
+
 class TypeMeta(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):

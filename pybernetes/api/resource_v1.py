@@ -64,6 +64,7 @@ class DeviceRequestAllocationResult(
     binding_failure_conditions: tuple[str, ...] = ()
     share_id: str | None = None
     consumed_capacity: dict[str, str] = {}
+    skip_node_operations: tuple[str, ...] = ()
 
 
 class OpaqueDeviceConfiguration(
@@ -188,6 +189,7 @@ class DeviceCounterConsumption(
 
     counter_set: str = ""
     counters: dict[str, Counter] = {}
+    compatibility_groups: tuple[str, ...] = ()
 
 
 class DeviceTaint(
@@ -210,6 +212,34 @@ class NodeAllocatableResourceMapping(
     allocation_multiplier: str | None = None
 
 
+class NodeAllocatableMapping(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """The amount of a node resource that a device provides."""
+
+    capacity_key: str | None = None
+    capacity_multiplier: str | None = None
+    device_multiplier: str | None = None
+
+
+class NodeAllocatableOverhead(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """The amount of a node resource that a device needs."""
+
+    per_pod: str | None = None
+    per_container: str | None = None
+
+
+class NodeAllocatableResource(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """How a device relates to one node resource."""
+
+    mapping: NodeAllocatableMapping | None = None
+    overhead: NodeAllocatableOverhead | None = None
+
+
 class Device(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
@@ -228,6 +258,7 @@ class Device(
     binding_failure_conditions: tuple[str, ...] = ()
     allow_multiple_allocations: bool | None = None
     node_allocatable_resource_mappings: dict[str, NodeAllocatableResourceMapping] = {}
+    node_allocatable_resources: dict[str, NodeAllocatableResource] = {}
 
 
 class DeviceSelector(
@@ -236,6 +267,15 @@ class DeviceSelector(
     """Selects devices."""
 
     cel: CELDeviceSelector | None = None
+
+
+class DeviceDerivedAttribute(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """An attribute that is computed for each device."""
+
+    name: str = ""
+    expression: str = ""
 
 
 class ExactDeviceRequest(
@@ -250,6 +290,7 @@ class ExactDeviceRequest(
     admin_access: bool | None = None
     tolerations: tuple[DeviceToleration, ...] = ()
     capacity: CapacityRequirements | None = None
+    derived_attributes: tuple[DeviceDerivedAttribute, ...] = ()
 
 
 class DeviceSubRequest(
@@ -264,6 +305,7 @@ class DeviceSubRequest(
     count: int = 0
     tolerations: tuple[DeviceToleration, ...] = ()
     capacity: CapacityRequirements | None = None
+    derived_attributes: tuple[DeviceDerivedAttribute, ...] = ()
 
 
 class DeviceRequest(
@@ -354,6 +396,59 @@ class DeviceConfiguration(
     """Configuration of a device."""
 
     opaque: OpaqueDeviceConfiguration | None = None
+
+
+class DeviceTaintSelector(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """Selects the devices that match all fields that are set."""
+
+    driver: str | None = None
+    pool: str | None = None
+    device: str | None = None
+
+
+class DeviceTaintRuleSpec(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """A taint and the devices that get it."""
+
+    device_selector: DeviceTaintSelector | None = None
+    taint: DeviceTaint = DeviceTaint()
+
+
+class DeviceTaintRuleStatus(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """The progress of the eviction."""
+
+    conditions: tuple[Condition, ...] = ()
+
+
+class DeviceTaintRule(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """A DeviceTaintRule adds a taint to the devices that it selects, as if their driver had."""
+
+    resource: ClassVar[Resource] = Resource(
+        "resource.k8s.io", "v1", "DeviceTaintRule", "devicetaintrules", False
+    )
+    api_version: str = field(default_factory=lambda: "resource.k8s.io/v1")
+    kind: str = field(default_factory=lambda: "DeviceTaintRule")
+    metadata: ObjectMeta = ObjectMeta()
+    spec: DeviceTaintRuleSpec = DeviceTaintRuleSpec()
+    status: DeviceTaintRuleStatus = DeviceTaintRuleStatus()
+
+
+class DeviceTaintRuleList(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """A list of DeviceTaintRule objects."""
+
+    api_version: str = field(default_factory=lambda: "resource.k8s.io/v1")
+    kind: str = field(default_factory=lambda: "DeviceTaintRuleList")
+    metadata: ListMeta = ListMeta()
+    items: tuple[DeviceTaintRule, ...] = ()
 
 
 class ResourceClaimSpec(
@@ -468,6 +563,8 @@ class ResourceSliceSpec(
     devices: tuple[Device, ...] = ()
     per_device_node_selection: bool | None = None
     shared_counters: tuple[CounterSet, ...] = ()
+    partition_type_attribute: str | None = None
+    skip_node_operations: tuple[str, ...] = ()
 
 
 class ResourceSlice(

@@ -92,6 +92,36 @@ class CSINodeSpec(
     drivers: tuple[CSINodeDriver, ...] = ()
 
 
+class StorageHealthCondition(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """A problem of the storage behind a CSI driver."""
+
+    status: str = ""
+    reason: str = ""
+    message: str = ""
+    access_mode: str | None = None
+    volume_mode: str | None = None
+    last_transition_time: datetime | None = None
+
+
+class StorageHealth(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """The health of the storage behind one CSI driver."""
+
+    name: str = ""
+    health_conditions: tuple[StorageHealthCondition, ...] = ()
+
+
+class CSINodeStatus(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
+):
+    """The observed state of the CSI drivers on a node."""
+
+    storage_health: tuple[StorageHealth, ...] = ()
+
+
 class CSINode(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
@@ -104,6 +134,7 @@ class CSINode(
     kind: str = field(default_factory=lambda: "CSINode")
     metadata: ObjectMeta = ObjectMeta()
     spec: CSINodeSpec = CSINodeSpec()
+    status: CSINodeStatus = CSINodeStatus()
 
 
 class CSINodeList(

@@ -41,7 +41,7 @@ class Table:
     """All features."""
 
     releases: tuple[Feature, ...]
-    """What arrived without a gate."""
+    """What arrived, or was removed, without a gate."""
     gates: Mapping[str, Feature]
     fixed: Mapping[str, Feature]
     """The gates that cannot be switched."""
@@ -52,8 +52,13 @@ class Table:
 def load() -> Table:
     """Return the table; loaded once."""
     tree: dict[str, Any] = tomllib.loads(PATH.read_text())
+    releases = []
+    for minor, lists in tree["since"].items():
+        releases.append(Feature(f"1.{minor}", f"{minor}!", lists))
+        if removed := lists.pop("removed", None):
+            releases.append(Feature(f"1.{minor} removed", f"0+ {minor}-", {"fields": removed}))
     return Table(
-        tuple(Feature(f"1.{minor}", f"{minor}!", lists) for minor, lists in tree["since"].items()),
+        tuple(releases),
         {name: Feature(name, entry.pop("history"), entry) for name, entry in tree["gates"].items()},
         {
             name: Feature(name, history, {})

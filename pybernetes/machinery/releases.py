@@ -1,6 +1,6 @@
 """The Kubernetes release whose API a cluster emulates, and its feature gates.
 
-The differences between releases are in `releases.toml`, which the default release never reads.
+The differences between releases are in `releases.toml`.
 """
 
 import re
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from .release_table import Feature, Table
 
 OLDEST: Final = 31
-LATEST: Final = 36
+LATEST: Final = 37
 SUPPORTED: Final = f"1.{OLDEST} to 1.{LATEST}"
 _UNSUPPORTED: Final = "Kubernetes {} is not supported; choose one of " + SUPPORTED
 
@@ -23,7 +23,7 @@ _UNSUPPORTED: Final = "Kubernetes {} is not supported; choose one of " + SUPPORT
 class Release:
     """Kubernetes 1.`minor`, with the feature gates that differ from that release's defaults."""
 
-    minor: int = LATEST
+    minor: int = 36
     switched: tuple[tuple[str, bool], ...] = ()
 
     @property
@@ -39,23 +39,29 @@ class Release:
     @cached_property
     def missing(self) -> "tuple[Feature, ...]":
         """The features that are off or have not yet arrived."""
-        if self == DEFAULT:
-            return ()
         table, switched = _table(), dict(self.switched)
         features = (*table.releases, *table.gates.values())
-        return tuple(one for one in features if not switched.get(one.name, one.is_on(self.minor)))
+        off = {one.name for one in features if not switched.get(one.name, one.is_on(self.minor))}
+        return tuple(
+            one for one in features if not off.isdisjoint([one.name, *one.lists.get("needs", ())])
+        )
+
+    @cached_property
+    def _is_missing(self) -> dict[str, bool]:
+        table, missing = _table(), {feature.name for feature in self.missing}
+        return {one.name: one.name in missing for one in (*table.releases, *table.gates.values())}
 
     def without(self, key: str) -> list[str]:
         """Return what the missing features list under a key of the table, such as `fields`."""
         return [entry for feature in self.missing for entry in feature.lists.get(key, ())]
 
     def disables(self, gate: str) -> bool:
-        """Whether a gate that is on in the default release is off in this one."""
-        return any(feature.name == gate for feature in self.missing)
+        """Whether a gate of the table is off, or a release such as `1.37` is later than this."""
+        return self._is_missing[gate]
 
-    def serves(self, group: str, plural: str) -> bool:
+    def serves(self, group: str, plural: str, version: str = "") -> bool:
         """Whether the API has a built-in resource, such as `pods` or `pods/resize`."""
-        names = {f"{group}/", f"{group}/{plural}"} if group else {plural}
+        names = {f"{group}/", f"{group}/{version}/", f"{group}/{plural}"} if group else {plural}
         return names.isdisjoint(self.without("resources"))
 
     def warnings(self, texts: Sequence[str]) -> list[str]:
@@ -66,10 +72,12 @@ class Release:
 
 
 DEFAULT: Final = Release()
+"""The release of a cluster that names none. Users rely on it, so it does not follow LATEST."""
+NEWEST: Final = Release(LATEST)
 
 
 def minor_of(version: str) -> int:
-    """Parse `1.31`, `v1.31.4` or `1.31.x`; empty is the latest. Raises ValueError."""
+    """Parse `1.31`, `v1.31.4`, `1.31.x` or `latest`; empty is the default. Raises ValueError."""
     minor, is_supported = nearest(version)
     if not is_supported:
         raise ValueError(_UNSUPPORTED.format(version))
@@ -78,6 +86,8 @@ def minor_of(version: str) -> int:
 
 def nearest(version: str) -> tuple[int, bool]:
     """Return the nearest supported minor version, and whether it is exact. Raises ValueError."""
+    if version == "latest":
+        return LATEST, True
     found = re.fullmatch(r"v?1\.([0-9]{1,3})(\.([0-9]+|x))?", version or DEFAULT.name)
     if not found:
         raise ValueError(_UNSUPPORTED.format(version))
@@ -91,7 +101,10 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
     if gate in table.unimplemented and enabled:
         return f"{subject} is not implemented"
     if fixed := table.fixed.get(gate):
-        if enabled in (fixed.is_on(minor), fixed.is_on(LATEST)) or gate in table.unimplemented:
+        if (
+            enabled in (fixed.is_on(minor), fixed.is_on(max(minor, DEFAULT.minor)))
+            or gate in table.unimplemented
+        ):
             return ""
         return f"{subject} is not implemented" if enabled else f"{subject} cannot be disabled"
     feature = table.gates.get(gate)
@@ -103,8 +116,8 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
         return f"{subject} does not exist in Kubernetes 1.{minor}"
     if feature.state(minor) == "!":
         return f"{subject} is locked to true in Kubernetes 1.{minor}"
-    absent = Release(minor, ((gate, enabled),)).without("resources")
-    if enabled and set(absent) & set(feature.lists.get("resources", ())):
+    release, resources = Release(minor, ((gate, enabled),)), feature.lists.get("resources", ())
+    if enabled and (release.disables(gate) or {*release.without("resources")} & {*resources}):
         return f"{subject} needs an alpha or beta API in Kubernetes 1.{minor}, which is not served"
     return ""
 

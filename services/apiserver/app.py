@@ -115,7 +115,7 @@ async def start(
     resources.push_async_callback((webhooks := Webhooks(caches.of, nodes, clock, rng)).close)
 
     transactor = _transactor(config, etcd, caches, worker, clock, ids)
-    rules = optional.emulation(served), config.ip_families
+    rules = served.release, config.ip_families
     bare = Registry(transactor, clock, ids, None, *rules)
     bootstrap = _bootstrap(config, served, bare, caches, clock)  # its writes skip admission
     note = _webhook_events(config, bootstrap, clock, tasks)

@@ -21,18 +21,8 @@ from .storage.cache import Caches
 from .writing.registry import Registry
 
 if TYPE_CHECKING:
-    from .core.emulation.writes import Emulation
     from .filters.audit.auditor import Auditor
     from .storage.encryption.transformer import Transformer
-
-
-def emulation(served: ServedResources) -> "Emulation | None":
-    """Return the emulation of another release, or None for the default one."""
-    if not served.release.missing:
-        return None
-    from .core.emulation.writes import Emulation
-
-    return Emulation(served.release, served.scheme.types)
 
 
 def vault(

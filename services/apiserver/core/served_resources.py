@@ -76,7 +76,8 @@ class ServedResources:
         self.release = release
         self.scheme: Scheme = _Trimmed(scheme, release, addons=addons)
         """The built-in resources."""
-        self.stored = _Trimmed(scheme, DEFAULT, addons=addons) if release.missing else self.scheme
+        stored = Release(max(release.minor, DEFAULT.minor))
+        self.stored = self.scheme if release == stored else _Trimmed(scheme, stored, addons=addons)
         """Also those that the release lacks: ClusterIPs are always allocated as IPAddresses."""
         self._built_in = {
             (each.resource.group, each.resource.plural) for each in self.stored.resources()
@@ -157,7 +158,7 @@ def deprecation_warning(served: ResourceType, release: Release) -> str:
 def _implemented(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
     for resource_type in scheme.resources():
         group, plural = resource_type.resource.group, resource_type.resource.plural
-        if not release.serves(group, plural):
+        if not release.serves(group, plural, resource_type.resource.version):
             continue
         yield dataclasses.replace(
             resource_type,

@@ -5,7 +5,6 @@ All of it is synchronous decision code. The steps follow the order in `core/reso
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 import orjson
 
@@ -13,7 +12,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.releases import DEFAULT
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
@@ -26,17 +25,15 @@ from pybernetes.schema.validate import validate, validate_update
 from ..core import meta, strategies, trees
 from ..core.custom import finalizers
 from ..core.custom.kind import CustomResource
+from ..core.emulation.writes import Emulation
 from ..core.resource import Context, Requester, Strategy
 from ..core.warnings import object_warnings
 from ..core.writing import deletion
 from ..core.writing.validated_specs import ValidatedSpecs
-from ..core.writing.validation import Revise, check_create, check_update
+from ..core.writing.validation import check_create, check_update
 from ..wire.decode import FieldValidation
 from .ownership import Ownership, set_managed_fields
 from .transact import Decision, Leave, Remove, Store
-
-if TYPE_CHECKING:
-    from ..core.emulation.writes import Emulation
 
 Allocate = Callable[[Resource, Json | None, Json, bool], Json]
 """Returns the new object with its allocations; the last argument is whether it is a dry run."""
@@ -77,14 +74,14 @@ class Preparer:
         self,
         clock: Clock,
         ids: Ids,
-        emulation: "Emulation | None" = None,
+        release: Release = DEFAULT,
         ip_families: tuple[str, ...] = ("IPv4",),
         allocate: Allocate = lambda resource, old, new, dry_run: new,
     ) -> None:
         self._allocate = allocate
         self._ip_families = ip_families
-        self._emulation = emulation
-        self._release = emulation.release if emulation else DEFAULT
+        self._emulation = Emulation(release)
+        self._release = release
         self.ownership = Ownership(clock, self._release)
         self._clock = clock
         self._ids = ids
@@ -132,14 +129,14 @@ class Preparer:
         context = Context(
             now=now, user=options.user, release=self._release, ip_families=self._ip_families
         )
-        self._drop(served, new)
+        self._emulation.drop(served, new)  # before a strategy reads a field, and after it sets one
         strategy.prepare_for_create(new, context)
-        self._drop(served, new)
+        self._emulation.drop(served, new)
         _fill_empty_status(served, new)
         spec_key = self._validated.key(strategy, new)
         is_validated = spec_key in self._validated
         structural = _structural(served, new, is_validated=is_validated)
-        revise = self._revision(served, new, None, "")
+        revise = partial(self._emulation.causes, served, new, None, "")
         try:
             check_create(
                 new, resource, strategy, structural, is_validated=is_validated, revise=revise
@@ -197,10 +194,10 @@ class Preparer:
             ip_families=self._ip_families,
         )
         if not strategy.counts_dropped_fields:
-            self._drop(served, new, old)
+            self._emulation.drop(served, new, old)
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)
-        self._drop(served, new, old)
+        self._emulation.drop(served, new, old)
         keeps_spec = strategy.validates_spec_only and new.get("spec") == old.get("spec")
         spec_key = None if keeps_spec else self._validated.key(strategy, new)
         is_validated = keeps_spec or spec_key in self._validated
@@ -214,7 +211,7 @@ class Preparer:
                 validate_update(served.type, new, comparable_old),
                 subresource=subresource,
                 is_validated=is_validated,
-                revise=self._revision(served, new, comparable_old, subresource),
+                revise=partial(self._emulation.causes, served, new, comparable_old, subresource),
             )
         except errors.Invalid:
             self._allocate(resource, old, new, options.dry_run)  # its errors come first
@@ -240,17 +237,6 @@ class Preparer:
         else:
             texts = object_warnings.of_write(served.resource, new, old)
         return texts and self._release.warnings(texts)
-
-    def _drop(self, served: ResourceType, new: Json, old: Json | None = None) -> None:
-        """Drop what the release lacks: before a strategy reads it, and after one has set it."""
-        if self._emulation:
-            self._emulation.drop(served, new, old)
-
-    def _revision(
-        self, served: ResourceType, new: Json, old: Json | None, subresource: str
-    ) -> Revise | None:
-        emulation = self._emulation
-        return partial(emulation.causes, served, new, old, subresource) if emulation else None
 
 
 def _is_same(new: Json, old: Json) -> bool:

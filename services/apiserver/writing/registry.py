@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import field, replace
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import orjson
 
@@ -17,6 +17,7 @@ from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.json_values import equal
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
@@ -40,9 +41,6 @@ from .removal import deleting, removing
 from .reviewing import Review
 from .transact import Decision, Leave, Outcome, Store, Transactor
 from .updating import Change, Update
-
-if TYPE_CHECKING:
-    from ..core.emulation.writes import Emulation
 
 GENERATED_TRIES = 8
 """Attempts to generate a unique name, as in Kubernetes."""
@@ -72,12 +70,12 @@ class Registry:
         clock: Clock,
         ids: Ids,
         admission: Chain | None = None,
-        emulation: "Emulation | None" = None,
+        release: Release = DEFAULT,
         ip_families: tuple[str, ...] = ("IPv4",),
     ) -> None:
         self._transactor = transactor
         self._clock = clock
-        self._preparer = Preparer(clock, ids, emulation, ip_families, transactor.allocate)
+        self._preparer = Preparer(clock, ids, release, ip_families, transactor.allocate)
         self._admission = admission or Chain()
 
     def has_admission(self, verb: str, resource: Resource, subresource: str) -> bool:

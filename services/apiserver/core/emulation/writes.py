@@ -7,70 +7,91 @@ from functools import partial
 from typing import Any
 
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.releases import Release
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.normalise import SCHEMA_OR
 from pybernetes.schema.scheme import ResourceType
-from pybernetes.schema.types import Field, Type, Types
+from pybernetes.schema.types import Field, Type
 
 from . import expressions
 from .edits import EDITS, Edit, dropping
 from .rules import RULES, UPDATE_RULES, Rule
 
+_Routes = dict[str, list[tuple[Field, str]]]
+"""By type name, the fields that lead to a wanted type, each with the name of its own type."""
+
 
 class Parts:
     """Walks only the fields that lead to one of the wanted types."""
 
-    def __init__(self, types: Types, wanted: Iterable[str]) -> None:
-        parents: dict[str, list[tuple[str, Field, str]]] = defaultdict(list)
+    def __init__(self, wanted: Iterable[str]) -> None:
+        self._wanted = frozenset(wanted)
+        self._routes: dict[Type, _Routes] = {}
+
+    def of(self, root: Type, obj: Json | None) -> Iterable[tuple[str, Json, str]]:
+        """Return (type name, part, path) for the wanted parts of an object, parents first."""
+        if not self._wanted or root.handling is not None:
+            return ()  # nothing in a custom resource depends on the release
+        if (routes := self._routes.get(root)) is None:
+            routes = self._routes[root] = self._routes_from(root)
+        return self._walk(routes, root.name, obj, "")
+
+    def _routes_from(self, root: Type) -> _Routes:
+        parents: dict[str, list[tuple[str, Field]]] = defaultdict(list)
+        types = [root]
         for type_ in types:
             for field in type_.fields.values():
                 if field.type is not None:
                     child = _object_type(field.type)
-                    parents[child].append((type_.name, field, child))
-        self._wanted = frozenset(wanted)
-        self._fields: dict[str, list[tuple[Field, str]]] = defaultdict(list)
+                    if child.name not in parents and child is not root:
+                        types.append(child)
+                    parents[child.name].append((type_.name, field))
+        routes: _Routes = defaultdict(list)
         reached = list(self._wanted)
         for name in reached:
-            for parent, field, child in parents.pop(name, ()):
-                self._fields[parent].append((field, child))
+            for parent, field in parents.pop(name, ()):
+                routes[parent].append((field, name))
                 reached.append(parent)
+        return routes
 
-    def of(self, name: str, value: Any, path: str = "") -> Iterator[tuple[str, Json, str]]:
-        """Yield (type name, part, path), parents first, for a value whose type has this name."""
+    def _walk(
+        self, routes: _Routes, name: str, value: Any, path: str
+    ) -> Iterator[tuple[str, Json, str]]:
         if isinstance(value, list):
             for index, item in enumerate(value):
-                yield from self.of(name, item, f"{path}[{index}]")
+                yield from self._walk(routes, name, item, f"{path}[{index}]")
         if not isinstance(value, dict):
             return
         if name in self._wanted:
             yield name, value, path
-        for field, child in self._fields.get(name, ()):
+        for field, child in routes.get(name, ()):
             if member := value.get(field.json):
                 below = f"{path}.{field.json}" if path else field.json
                 for key, item in member.items() if field.map else ():
-                    yield from self.of(child, item, f"{below}[{key}]")
+                    yield from self._walk(routes, child, item, f"{below}[{key}]")
                 if not field.map:
-                    yield from self.of(child, member, below)
+                    yield from self._walk(routes, child, member, below)
 
 
-def _object_type(type_: Type) -> str:
-    """Return the name of the type that a JSON object has in a field of this type."""
+def _object_type(type_: Type) -> Type:
+    """Return the type that a JSON object has in a field of this type."""
     if type_.json.startswith(SCHEMA_OR):
-        return next(field.type.name for field in type_.own_fields if field.type is not None)
-    return type_.name
+        return next(field.type for field in type_.own_fields if field.type is not None)
+    return type_
 
 
 class Emulation:
-    """Makes writes behave as in a release other than the default one.
+    """Makes writes behave as in a release.
 
     As in Kubernetes, an object may go on using a feature that was switched off after it was stored.
     """
 
-    def __init__(self, release: Release, types: Types) -> None:
+    def __init__(self, release: Release) -> None:
         self.release = release
         self._edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
-        for feature in release.missing:
+        # Differs: the default release drops nothing. Its stored Deployments may have gated fields,
+        # and a new ReplicaSet without them would never equal its Deployment's template.
+        for feature in () if release == DEFAULT else release.missing:
             lists = feature.lists
             if feature.is_gate and not feature.state(release.minor):
                 continue  # its fields are unknown or invalid, not dropped
@@ -90,7 +111,7 @@ class Emulation:
             for name, keys in expressions.EXPRESSIONS.items():
                 self._rules[name].append(partial(expressions.check, functions, keys))
         self._later_errors = [re.compile(each, re.DOTALL) for each in release.without("errors")]
-        self._edited, self._checked = Parts(types, self._edits), Parts(types, self._rules)
+        self._edited, self._checked = Parts(self._edits), Parts(self._rules)
 
     def drop(self, served: ResourceType, new: Json, old: Json | None = None) -> None:
         """Remove the missing features from `new`, in place, except those that `old` uses."""
@@ -123,24 +144,20 @@ class Emulation:
         if part != "status" and (broken := list(self._broken(served, new))):
             tolerated = {rule for rule, _ in self._broken(served, old)}
             revised += (cause for rule, cause in broken if rule not in tolerated)
-        if old is not None and _type_name(served) and new.get("spec") != old.get("spec"):
+        if old is not None and served.type.handling is None:
             for resource, update_rule in self._update_rules:
-                if resource == f"{plural}/{part}".rstrip("/"):
+                is_checked = resource == f"{plural}/{part}".rstrip("/")
+                if is_checked and new.get("spec") != old.get("spec"):
                     revised += update_rule(new, old)
         return revised
 
     def _changes(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[str, Json, Json]]:
-        for name, part, _ in self._edited.of(_type_name(served), obj):
+        for name, part, _ in self._edited.of(served.type, obj):
             for feature, edit in self._edits[name]:
                 if changes := edit(part):
                     yield feature, part, changes
 
     def _broken(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[Rule, Cause]]:
-        for name, part, path in self._checked.of(_type_name(served), obj):
+        for name, part, path in self._checked.of(served.type, obj):
             for rule in self._rules[name]:
                 yield from ((rule, cause) for cause in rule(part, path))
-
-
-def _type_name(served: ResourceType) -> str:
-    """Custom resources have no name here: nothing in them depends on the release."""
-    return served.type.name if served.type.handling is None else ""

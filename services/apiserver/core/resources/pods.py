@@ -99,7 +99,7 @@ class Pods(Strategy):
         """Set the phase to Pending and compute the QoS class."""
         trees.ensure(obj, "metadata")["generation"] = 1
         spec = trees.ensure(obj, "spec")
-        _drop_gated_sources(spec, {})
+        _drop_gated_sources(spec, {}, ctx.release)
         # As in Kubernetes, a class that the client sends is kept.
         qos = trees.text(obj, "status.qosClass") or qos_class(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos}
@@ -123,7 +123,7 @@ class Pods(Strategy):
             spec, before = trees.ensure(new, "spec"), trees.members(old, "spec")
             _keep_priority(spec, before)
             _keep_missing_defaults(spec, before)
-            _drop_gated_sources(spec, before)
+            _drop_gated_sources(spec, before, ctx.release)
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource == "status":
             status = new["status"]
@@ -271,15 +271,15 @@ def _keep_missing_defaults(spec: Json, before: Json) -> None:
         spec["resources"] = before["resources"]
 
 
-def _drop_gated_sources(spec: Json, before: Json) -> None:
-    """Drop feature-gated volume sources, unless the stored spec `before` has some."""
-    if (gated := _gated_sources(spec)) and not _gated_sources(before):
+def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
+    """Drop gated volume sources, unless the stored spec has some. Other releases use the table."""
+    if release == DEFAULT and (gated := _gated_sources(spec)) and not _gated_sources(before):
         for source, key in gated:
             del source[key]
 
 
 def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
-    """Return the projected sources that are off by default upstream and unsupported by nodes."""
+    """Return the projected sources that a node cannot provide while their gates are off."""
     return [
         (source, key)
         for volume in trees.items(spec, "volumes")

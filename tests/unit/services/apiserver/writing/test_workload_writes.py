@@ -10,7 +10,6 @@ from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.releases import Release
 from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
-from pybernetes.services.apiserver.core.emulation.writes import Emulation
 from pybernetes.services.apiserver.core.resources import pods
 from pybernetes.services.apiserver.writing.preparing import Options, Preparer
 from tests.support.writes import CONTAINER, NOW, pod_template
@@ -25,8 +24,7 @@ class Writes:
     def __init__(self, kind, minor=36):
         loaded = scheme.load()
         self.served = loaded.by_kind(GROUPS.get(kind, "apps"), "v1", kind)
-        emulation = Emulation(Release(minor), loaded.types)
-        self.preparer = Preparer(FakeClock(), SequentialIds(), emulation)
+        self.preparer = Preparer(FakeClock(), SequentialIds(), Release(minor))
 
     def create(self, spec, **metadata):
         resource = self.served.resource

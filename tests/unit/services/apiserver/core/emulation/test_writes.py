@@ -35,7 +35,7 @@ def test_device_tolerations_are_dropped_from_1_35_on_while_their_gate_is_off(min
     loaded, exactly = scheme.load(), {"tolerations": [{"operator": "Exists"}]}
     claims = loaded.by_plural("resource.k8s.io", "v1", "resourceclaims")
     claim = {"spec": {"devices": {"requests": [{"exactly": exactly}]}}}
-    Emulation(Release(minor), loaded.types).drop(claims, claim)
+    Emulation(Release(minor)).drop(claims, claim)
     assert ("tolerations" in exactly) is is_kept
 
 
@@ -44,7 +44,7 @@ def test_device_tolerations_are_dropped_from_1_35_on_while_their_gate_is_off(min
 def test_any_object_is_checked_and_loses_only_what_the_stored_one_does_not_use(minor):
     release, random = Release(minor), Random(minor)
     older = scheme.without(frozenset(release.without("fields")))
-    emulation = Emulation(release, older.types)
+    emulation = Emulation(release)
     for served in older.resources():
         stored = tree_of(served.type, random, density=0.5)
         kept, new = copy.deepcopy(stored), copy.deepcopy(stored)
