@@ -315,7 +315,7 @@ def _access_control(
 ) -> tuple[Authorizers, Chain]:
     """Build the authorizers and the admission chain."""
     rbac = Rbac(caches)
-    authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing)
+    authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing, config.release)
     enabled = enabled_plugins(config.enable_admission_plugins, config.disable_admission_plugins)
     enabled -= {*config.release.without("plugins")}
     if not config.addons:

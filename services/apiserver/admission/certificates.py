@@ -12,10 +12,20 @@ from ..auth.authn import MASTERS
 from ..auth.authz import Authorizers
 from ..core import trees
 from ..core.auth.grants import Access
+from ..core.resource import Requester
 from ..core.rules import certificate_rules
 from ..writing.admission_chain import Attributes
 
 GROUP = "certificates.k8s.io"
+
+
+async def may_use_signer(authorizers: Authorizers, user: Requester, verb: str, signer: str) -> bool:
+    """Return whether a user is authorized for a signer, or for its whole domain."""
+    for name in (signer, f"{signer.partition('/')[0]}/*"):
+        access = Access(verb=verb, group=GROUP, resource="signers", name=name)
+        if (await authorizers.authorize(user, access)).allowed:
+            return True
+    return False
 
 
 class _Signer:
@@ -36,15 +46,13 @@ class _Signer:
         return
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden unless the user is authorized for the signer or its whole domain."""
+        """Raise Forbidden unless the user is authorized for the signer."""
         user = attributes.user
         if user is None or not self.concerns(attributes):
             return
         signer = trees.text(attributes.old, "spec.signerName")
-        for name in (signer, f"{signer.partition('/')[0]}/*"):
-            access = Access(verb=self.verb, group=GROUP, resource="signers", name=name)
-            if (await self._authorizers.authorize(user, access)).allowed:
-                return
+        if await may_use_signer(self._authorizers, user, self.verb, signer):
+            return
         reason = f'user not permitted to {self.verb} requests with signerName "{signer}"'
         raise errors.forbidden(attributes.resource, attributes.name, reason)
 

@@ -3,7 +3,7 @@
 from pybernetes.machinery.resource import Json, Resource
 
 from ..auth.authz import Authorizers
-from ..auth.nodes import name_of
+from ..auth.nodes import POD_CERTIFICATES, name_of
 from ..core import trees
 from ..core.auth import node_restriction, pod_references
 from ..core.auth.grants import Access
@@ -15,6 +15,7 @@ from .summary import Objects
 
 _PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 _NODES = Resource("", "v1", "Node", "nodes", namespaced=False)
+_ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=True)
 _PVCS = Resource("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims", namespaced=True)
 _PVS = Resource("", "v1", "PersistentVolume", "persistentvolumes", namespaced=False)
 _DRIVERS = Resource("storage.k8s.io", "v1", "CSIDriver", "csidrivers", namespaced=False)
@@ -39,6 +40,8 @@ class NodeRestriction:
         resource, subresource = attributes.resource, attributes.subresource
         if not node:
             raise attributes.forbidden(f'could not determine node from user "{user.name}"')
+        if resource == POD_CERTIFICATES:
+            await self._caches.fresh()  # a cached pod may be an earlier one with the same name
         write = NodeWrite(
             node,
             attributes.verb,
@@ -52,6 +55,8 @@ class NodeRestriction:
         violation = RULES[resource.group, resource.plural, subresource](write)
         if violation is None and subresource == "token":
             violation = await self._audience_violation(user, write)
+        if violation is None and resource == POD_CERTIFICATES:
+            violation = await self._identity_violation(user, write)
         if violation is not None:
             raise attributes.forbidden(violation)
 
@@ -61,12 +66,14 @@ class NodeRestriction:
         return "" if user is None or name_of(user) is None else None
 
     async def _pod_of(self, attributes: Attributes) -> Json | None:
-        """Return the pod that an eviction or token request refers to."""
+        """Return the pod that an eviction, or a token or certificate request, refers to."""
         name = ""
         if attributes.subresource == "eviction":
             name = attributes.name or trees.name_of(attributes.new)
         elif attributes.subresource == "token":
             name = trees.text(attributes.new, "spec.boundObjectRef.name")
+        elif attributes.resource == POD_CERTIFICATES:
+            name = trees.text(attributes.new, "spec.podName")
         return await self._object(_PODS, attributes.namespace, name)
 
     async def _object(self, resource: Resource, namespace: str, name: str) -> Json | None:
@@ -78,6 +85,28 @@ class NodeRestriction:
             await self._caches.fresh()
             entry = cache.get(key)
         return entry.tree() if entry is not None else None
+
+    async def _identity_violation(self, user: Requester, write: NodeWrite) -> str | None:
+        from ..core.auth import pod_identity
+
+        name = trees.text(write.new, "spec.serviceAccountName")
+        account = await self._object(_ACCOUNTS, write.namespace, name)
+        if violation := pod_identity.violation(write, account):
+            return violation
+        signer = trees.text(write.new, "spec.signerName")
+        if pod_identity.mounts_signer(write.pod, signer):
+            return None
+        access = Access(
+            verb="request-serviceaccounts-podcertificate-signer",
+            group=POD_CERTIFICATES.group,
+            resource=signer.replace("/", ":"),
+            namespace=write.namespace,
+            name=name,
+        )
+        if (await self._authorizers.authorize(user, access)).allowed:
+            return None
+        pod = f'pod "{write.namespace}/{trees.name_of(write.pod)}"'
+        return f'{pod} does not mount a podCertificate projected volume for signer "{signer}"'
 
     async def _audience_violation(self, user: Requester, write: NodeWrite) -> str | None:
         try:

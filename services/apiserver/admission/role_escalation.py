@@ -37,7 +37,7 @@ class RoleEscalation:
         user, new, old = attributes.user, attributes.new, attributes.old
         if user is None or new is None or MASTERS in user.groups:
             return
-        if old is not None and _only_gc_fields_changed(new, old):
+        if old is not None and only_gc_fields_changed(new, old):
             return
         is_binding = "roleRef" in new
         access = _binding(attributes, new) if is_binding else _escalation(attributes)
@@ -104,7 +104,7 @@ def _binding(attributes: Attributes, new: Json) -> Access:
     )
 
 
-def _only_gc_fields_changed(new: Json, old: Json) -> bool:
+def only_gc_fields_changed(new: Json, old: Json) -> bool:
     """Return whether only garbage collection fields changed."""
     stripped = [
         {**tree, "metadata": trees.without(tree["metadata"], *_GC_FIELDS)} for tree in (new, old)

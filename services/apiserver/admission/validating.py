@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from pybernetes.component.clock import Clock
+from pybernetes.component.clock import Clock, SystemClock
 
 from ..storage.cache import Caches
 from ..writing.admission_chain import Validating
@@ -12,6 +12,7 @@ from .certificates import (
     CertificateSubjectRestriction,
 )
 from .claim_status import ResourceClaimStatus
+from .declared_features import NodeDeclaredFeatureValidator
 from .device_admins import DeviceAdmins
 from .limit_ranger import LimitRanger
 from .loopback_endpoints import LoopbackEndpoints
@@ -84,9 +85,9 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         yield OwnerReferencesPermissionEnforcement(settings.authorizers, resources)
     yield PersistentVolumeClaimResize(caches)
     yield RuntimeClass(caches)
-    yield from (CertificateApproval(settings.authorizers), CertificateSigning(settings.authorizers))
-    yield CertificateSubjectRestriction()
+    yield from _certificates(settings)
     yield from _networking(caches, settings)
+    yield NodeDeclaredFeatureValidator(caches)
     yield PodResizeValidator(caches)
     yield PolicyTypes(settings.policies.resources)
     yield ValidatingAdmissionPolicy(settings.policies)
@@ -96,6 +97,19 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         from .always_deny import AlwaysDeny
 
         yield AlwaysDeny()
+
+
+def _certificates(settings: Settings) -> Iterator[Validating]:
+    if not settings.policies.resources.release.disables("PodCertificateRequest"):
+        from .signers import PodCertificateSigning
+
+        yield PodCertificateSigning(settings.authorizers, SystemClock())
+    yield from (CertificateApproval(settings.authorizers), CertificateSigning(settings.authorizers))
+    if "ClusterTrustBundleAttest" in settings.enabled:
+        from .signers import ClusterTrustBundleAttest
+
+        yield ClusterTrustBundleAttest(settings.authorizers)
+    yield CertificateSubjectRestriction()
 
 
 def _networking(caches: Caches, settings: Settings) -> Iterator[Validating]:

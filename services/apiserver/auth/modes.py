@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import durations
+from pybernetes.machinery.releases import Release
 
 from ..core.auth import authorization_settings
 from ..core.auth.authorization_settings import MODES, REVIEWS, WEBHOOK, Mode, Webhook
@@ -53,11 +54,16 @@ class Always:
 
 
 def authorizers_of(
-    options: AuthorizationOptions, caches: Caches, rbac: Rbac, clock: Clock, closing: AsyncExitStack
+    options: AuthorizationOptions,
+    caches: Caches,
+    rbac: Rbac,
+    clock: Clock,
+    closing: AsyncExitStack,
+    release: Release,
 ) -> Authorizers:
     """Build the authorizer chain. Raises ValueError for invalid settings."""
     built_in: Mapping[str, Authorizer] = {
-        "Node": Nodes(caches),
+        "Node": Nodes(caches, release),
         "RBAC": rbac,
         "AlwaysAllow": Always(allows=True),
         "AlwaysDeny": Always(allows=False),

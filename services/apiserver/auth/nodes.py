@@ -1,9 +1,10 @@
 """The Node authorizer: grants node agents access based on the pods bound to their node."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -23,6 +24,9 @@ _ATTACHMENTS = Resource(
     "storage.k8s.io", "v1", "VolumeAttachment", "volumeattachments", namespaced=False
 )
 _SLICES = Resource("resource.k8s.io", "v1", "ResourceSlice", "resourceslices", namespaced=False)
+POD_CERTIFICATES = Resource(
+    "certificates.k8s.io", "v1", "PodCertificateRequest", "podcertificaterequests", namespaced=True
+)
 _MUTABLE_REFERENCES = (
     b'"ephemeralContainers"',
     b'"resourceClaims"',
@@ -44,17 +48,20 @@ def name_of(user: Requester) -> str | None:
 class Nodes:
     """The Node authorizer."""
 
-    def __init__(self, caches: Caches) -> None:
+    def __init__(self, caches: Caches, release: Release = DEFAULT) -> None:
+        self._release = release
         self._caches = caches
         self._graph = NodeGraph()
-        self._rules = tuple(grants.of_rules(node_rules()))
+        self._rules = tuple(grants.of_rules(node_rules(release)))
         self._has_changes = True
-        handlers: Mapping[Resource, Callable[[ObjectChange], None]] = {
+        handlers: dict[Resource, Callable[[ObjectChange], None]] = {
             _PODS: self._on_pod,
             _VOLUMES: self._on_volume,
             _ATTACHMENTS: partial(self._on_owned, _ATTACHMENTS.plural),
             _SLICES: partial(self._on_owned, _SLICES.plural),
         }
+        if not release.disables("PodCertificateRequest"):
+            handlers[POD_CERTIFICATES] = partial(self._on_owned, POD_CERTIFICATES.plural)
         self._feeds = [
             (Feed(caches, kind, self._wake), handle) for kind, handle in handlers.items()
         ]
@@ -65,9 +72,13 @@ class Nodes:
             return _NO_OPINION
         if not node:
             return Verdict(False, f'unknown node for user "{user.name}"')
-        verdict = node_authorizer.authorize(node, access, self._current(), self._rules)
+        verdict = node_authorizer.authorize(
+            node, access, self._current(), self._rules, self._release
+        )
         if not verdict.allowed and await refreshed(self._caches):
-            verdict = node_authorizer.authorize(node, access, self._current(), self._rules)
+            verdict = node_authorizer.authorize(
+                node, access, self._current(), self._rules, self._release
+            )
         return verdict
 
     def rules_for(self, user: Requester, namespace: str) -> Permissions:
@@ -112,7 +123,7 @@ class Nodes:
 
     def _on_owned(self, plural: str, change: ObjectChange) -> None:
         node = trees.text(_tree(change), "spec.nodeName")
-        self._graph.set_owned(plural, change.entry.name, node)
+        self._graph.set_owned(plural, change.entry.name, node, change.entry.namespace)
 
 
 def _tree(change: ObjectChange) -> Json | None:

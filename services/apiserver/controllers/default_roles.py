@@ -52,7 +52,7 @@ class DefaultRoles:
         self._ownership = Ownership(clock)
         self._entries: dict[tuple[str, ...], list[Json]] = {}
         """The managedFields of objects with the same fields."""
-        self._defaults = tuple(default_roles.default_objects())
+        self._defaults = tuple(default_roles.default_objects(resources.release))
 
     async def create_missing(self) -> None:
         """Create the missing objects; return once the caches contain them."""

@@ -165,7 +165,7 @@ def check_preconditions(
 def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Causes:
     """Validate the metadata of an object before it is stored."""
     metadata = trees.members(obj, "metadata")
-    yield from _validate_name(metadata, strategy)
+    yield from validate_name(metadata, strategy.name_rule)
     if resource.namespaced:
         if not metadata.get("namespace"):
             yield checks.required("metadata.namespace")
@@ -223,17 +223,18 @@ def match_request_namespace(metadata: Json, resource: Resource, namespace: str) 
     metadata["namespace"] = actual or namespace
 
 
-def _validate_name(metadata: Json, strategy: Strategy) -> Causes:
+def validate_name(metadata: Json, rule: checks.NameRule) -> Causes:
+    """Validate the name and generateName."""
     prefix = metadata.get("generateName")
     if prefix:
         # A prefix may end with a hyphen, since the suffix follows.
         probe = f"{prefix[:-1]}a" if prefix.endswith("-") else prefix
-        for message in strategy.name_rule(probe):
+        for message in rule(probe):
             yield checks.invalid("metadata.generateName", prefix, message)
     if not metadata.get("name"):
         yield checks.required("metadata.name", "name or generateName is required")
     else:
-        yield from checks.named("metadata.name", metadata["name"], strategy.name_rule)
+        yield from checks.named("metadata.name", metadata["name"], rule)
 
 
 def _validate_annotations(annotations: Mapping[str, str]) -> Causes:

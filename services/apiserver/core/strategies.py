@@ -1,8 +1,11 @@
 """Maps each resource to its strategy."""
 
+from importlib import import_module
+
 from pybernetes.schema.scheme import ResourceType
 
 from .custom.kind import CustomResource
+from .emulation.strategies import OlderResource
 from .resource import Strategy
 from .resources import (
     admission,
@@ -130,16 +133,26 @@ _GROUPS: dict[str, dict[str, Strategy]] = {
         "volumeattributesclasses": storageclasses.VolumeAttributesClasses(),
     },
 }
+_ON_FIRST_USE = {
+    ("certificates.k8s.io", "clustertrustbundles"): "trust_bundles",
+    ("certificates.k8s.io", "podcertificaterequests"): "pod_certificates",
+    ("resource.k8s.io", "devicetaintrules"): "device_taint_rules",
+    ("storagemigration.k8s.io", "storageversionmigrations"): "storage_migrations",
+}
+"""Resources that the default release lacks, and the module that has the `STRATEGY` of each."""
 _GENERIC = Strategy()
 
 
 def of(served: ResourceType) -> Strategy:
-    """Return a served resource's strategy; custom resources have their own."""
-    if isinstance(served, CustomResource):
+    """Return a served resource's strategy; custom resources and older ones have their own."""
+    if isinstance(served, (CustomResource, OlderResource)):
         return served.strategy
     return for_resource(served.resource.group, served.resource.plural)
 
 
 def for_resource(group: str, plural: str) -> Strategy:
     """Return the strategy of a built-in resource, or the default strategy."""
-    return _GROUPS.get(group, {}).get(plural, _GENERIC)
+    strategy = _GROUPS.get(group, {}).get(plural)
+    if strategy is None and (module := _ON_FIRST_USE.get((group, plural))):
+        strategy = import_module(f".resources.{module}", __package__).STRATEGY
+    return strategy or _GENERIC

@@ -67,6 +67,7 @@ ALWAYS: Final = frozenset(
         "LoopbackEndpoints",
         "PublishedPorts",
         "NetworkPolicyEnforcement",
+        "PodCertificateSigning",
         "PolicyParamAccess",
         "ResourceClaimStatus",
         "RoleEscalation",

@@ -40,6 +40,7 @@ _GROUPS: Final = {
     "discovery.k8s.io": 16_200,
     "flowcontrol.apiserver.k8s.io": 16_100,
     "resource.k8s.io": 15_900,
+    "storagemigration.k8s.io": 15_800,
 }
 _VERSIONS: Final = {
     ("", "v1"): 1,

@@ -208,3 +208,21 @@ system:volume-scheduler
   read,update,patch core persistentvolumeclaims
 view > edit < view
 """
+
+GATED_CLUSTER_ROLES: Final = {
+    "ClusterTrustBundle": """
+system:cluster-trust-bundle-discovery
+  read certificates.k8s.io clustertrustbundles
+system:node
+  read certificates.k8s.io clustertrustbundles
+""",
+    "PodCertificateRequest": """
+system:node
+  read,create certificates.k8s.io podcertificaterequests
+""",
+    "DRADeviceTaintRules": """
+system:kube-scheduler
+  read resource.k8s.io devicetaintrules
+""",
+}
+"""The roles, and further rules of existing roles, that a feature gate or a release adds."""

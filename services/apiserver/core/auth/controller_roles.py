@@ -253,6 +253,36 @@ system:controller:volumeattributesclass-protection-controller
   create,update,patch core,events.k8s.io events
 """
 
+GATED_CONTROLLER_ROLES: Final = {
+    "1.37": """
+system:controller:node-controller
+  list,watch coordination.k8s.io leases
+""",
+    "ClusterTrustBundle": """
+system:controller:kube-apiserver-serving-clustertrustbundle-publisher
+  attest certificates.k8s.io signers kubernetes.io/kube-apiserver-serving
+  list,watch,create,update,delete certificates.k8s.io clustertrustbundles
+  create,update,patch core,events.k8s.io events
+""",
+    "PodCertificateRequest": """
+system:controller:podcertificaterequestcleaner
+  read,delete certificates.k8s.io podcertificaterequests
+""",
+    "DRADeviceTaintRules": """
+system:controller:device-taint-eviction-controller
+  update,patch resource.k8s.io devicetaintrules/status
+  read resource.k8s.io devicetaintrules
+""",
+    "StorageVersionMigrator": """
+system:controller:storage-version-migrator-controller
+  list,patch * *
+  get apiextensions.k8s.io customresourcedefinitions
+  patch apiextensions.k8s.io customresourcedefinitions/status
+  update storagemigration.k8s.io storageversionmigrations/status
+""",
+}
+"""The roles, and further rules of existing roles, that a feature gate or a release adds."""
+
 NAMESPACED_ROLES: Final = """
 kube-public/system:controller:bootstrap-signer
   read core configmaps

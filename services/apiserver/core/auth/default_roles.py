@@ -10,9 +10,10 @@ Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy and
 staging/src/k8s.io/component-helpers/auth/rbac/reconciliation.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -42,6 +43,7 @@ _TO_USERS: Final = {
 _TO_GROUPS: Final = {
     "cluster-admin": ("system:masters",),
     "system:basic-user": ("system:authenticated",),
+    "system:cluster-trust-bundle-discovery": ("system:serviceaccounts",),
     "system:discovery": ("system:authenticated",),
     "system:monitoring": ("system:monitoring",),
     "system:public-info-viewer": ("system:authenticated", "system:unauthenticated"),
@@ -62,24 +64,23 @@ class DefaultObject:
     tree: Json
 
 
-def default_objects() -> Iterator[DefaultObject]:
-    """Yield every default object, roles before their bindings."""
-    from .cluster_roles import CLUSTER_ROLES
-    from .controller_roles import CONTROLLER_ROLES, NAMESPACED_ROLES
+def default_objects(release: Release = DEFAULT) -> Iterator[DefaultObject]:
+    """Yield every default object of a release, roles before their bindings."""
+    from .cluster_roles import CLUSTER_ROLES, GATED_CLUSTER_ROLES
+    from .controller_roles import CONTROLLER_ROLES, GATED_CONTROLLER_ROLES, NAMESPACED_ROLES
 
-    controller_roles, namespaced_roles = (
-        list(roles_of(CONTROLLER_ROLES)),
-        list(roles_of(NAMESPACED_ROLES)),
-    )
+    cluster_roles = _roles_in(release, CLUSTER_ROLES, GATED_CLUSTER_ROLES)
+    controller_roles = _roles_in(release, CONTROLLER_ROLES, GATED_CONTROLLER_ROLES).values()
+    namespaced_roles = list(roles_of(NAMESPACED_ROLES))
     for role in (*controller_roles, *namespaced_roles):
         _allow_patch(role)
-    roles = [*roles_of(CLUSTER_ROLES), *controller_roles]
+    roles = [*cluster_roles.values(), *controller_roles]
     _aggregate(roles)
     for role in roles:
         yield DefaultObject("clusterroles", role)
     for role in namespaced_roles:
         yield DefaultObject("roles", role)
-    for name in sorted({*_TO_USERS, *_TO_GROUPS, *_TO_ACCOUNTS, _NODE_ROLE}):
+    for name in sorted({*_TO_USERS, *_TO_GROUPS, *_TO_ACCOUNTS, _NODE_ROLE} & cluster_roles.keys()):
         subjects = [
             *(_subject("User", each) for each in _TO_USERS.get(name, ())),
             *(_subject("Group", each) for each in _TO_GROUPS.get(name, ())),
@@ -96,13 +97,11 @@ def default_objects() -> Iterator[DefaultObject]:
         )
 
 
-def node_rules() -> list[Json]:
+def node_rules(release: Release = DEFAULT) -> list[Json]:
     """Return the rules of the system:node role, which apply to all nodes."""
-    from .cluster_roles import CLUSTER_ROLES
+    from .cluster_roles import CLUSTER_ROLES, GATED_CLUSTER_ROLES
 
-    rules: list[Json] = next(
-        role["rules"] for role in roles_of(CLUSTER_ROLES) if trees.name_of(role) == _NODE_ROLE
-    )
+    rules: list[Json] = _roles_in(release, CLUSTER_ROLES, GATED_CLUSTER_ROLES)[_NODE_ROLE]["rules"]
     return rules
 
 
@@ -141,6 +140,16 @@ def reconciled(stored: Json, desired: Json) -> Json | None:
         if missing:
             new["subjects"] = [*existing, *missing]
     return new if new != stored else None
+
+
+def _roles_in(release: Release, text: str, gated: Mapping[str, str]) -> dict[str, Json]:
+    """Return ClusterRoles by name, with the additions of the gates that are on."""
+    roles = {trees.name_of(role): role for role in roles_of(text)}
+    for gate, additions in gated.items():
+        for role in () if release.disables(gate) else roles_of(additions):
+            if (existing := roles.setdefault(trees.name_of(role), role)) is not role:
+                existing["rules"] += role["rules"]
+    return roles
 
 
 def _allow_patch(role: Json) -> None:

@@ -8,6 +8,7 @@ ConfigMaps with the rules for fake pods.
 from collections.abc import Callable, Mapping, Sequence
 
 from pybernetes.contracts import local_volumes, pod_rules
+from pybernetes.machinery.releases import DEFAULT, Release
 
 from . import grants
 from .grants import Access, Grant, Verdict
@@ -20,9 +21,13 @@ _UPDATE_VERBS = ("update", "patch")
 _OWN_OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
 
 
-def authorize(node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant]) -> Verdict:
+def authorize(
+    node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant], release: Release = DEFAULT
+) -> Verdict:
     """Authorize a node's request; `rules` are the static rules that apply to every node."""
     rule = _RULES.get((access.group, access.resource)) if not access.path else None
+    if rule is _pod_certificate and release.disables("PodCertificateRequest"):
+        rule = None
     if rule is not None:
         denial_reason = rule(node, access, graph)
     else:
@@ -126,6 +131,20 @@ def _slice(node: str, access: Access, graph: NodeGraph) -> str | None:
     )
 
 
+def _pod_certificate(node: str, access: Access, graph: NodeGraph) -> str | None:
+    if access.subresource:
+        return "nodes may not access the status subresource of PodCertificateRequests"
+    if access.verb == "get":
+        return _related(node, access, graph)
+    if access.verb in ("list", "watch"):
+        if access.fields.required("spec.nodeName") == node:
+            return None
+        return "can only list/watch podcertificaterequests with nodeName field selector"
+    if access.verb == "create":
+        return None
+    return f"nodes may not {access.verb} podcertificaterequests"
+
+
 def _node(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.subresource:
         return None if access.subresource == "status" and access.verb in _UPDATE_VERBS else ""
@@ -165,6 +184,7 @@ _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]]
     ("resource.k8s.io", "resourceslices"): _slice,
     ("storage.k8s.io", "volumeattachments"): _get,
     ("storage.k8s.io", "csinodes"): _csi_node,
+    ("certificates.k8s.io", "podcertificaterequests"): _pod_certificate,
     ("coordination.k8s.io", "leases"): _lease,
 }
 """The authorization rules; each returns the reason for denial, or None to allow."""

@@ -108,12 +108,12 @@ class NodeGraph:
         for key in secrets:
             self._volumes_with.setdefault(key, set()).add(name)
 
-    def set_owned(self, resource: str, name: str, node: str) -> None:
+    def set_owned(self, resource: str, name: str, node: str, namespace: str = "") -> None:
         """Record the node that an object names; "" removes the entry."""
         if node:
-            self._owned[resource, "", name] = node
+            self._owned[resource, namespace, name] = node
         else:
-            self._owned.pop((resource, "", name), None)
+            self._owned.pop((resource, namespace, name), None)
 
     def _remove_references(self, pod: _Pod) -> None:
         for key in pod.refers_to:

@@ -42,7 +42,7 @@ class NodeWrite:
     new: Json | None
     old: Json | None
     pod: Json | None = None
-    """The pod that a deletion, eviction or token request refers to."""
+    """The pod that a deletion, an eviction, or a token or certificate request refers to."""
     uid: str = ""
     """The UID of the Node object."""
 
@@ -206,6 +206,18 @@ def certificate_request(write: NodeWrite) -> str | None:
     return f"can only create a node CSR with CN={user}"
 
 
+def pod_certificate(write: NodeWrite) -> str | None:
+    """Allow a node to request certificates only in its own name; see also `pod_identity`."""
+    if write.verb != "create":
+        return f"unexpected operation {write.verb.upper()}"
+    if (name := trees.text(write.new, "spec.nodeName")) == write.node:
+        return None
+    return (
+        f'PodCertificateRequest.Spec.NodeName="{name}", which is not the requesting node '
+        f'"{write.node}"'
+    )
+
+
 def resource_slice(write: NodeWrite) -> str | None:
     """Allow a node to create and delete only its own ResourceSlices."""
     tree = write.new if write.verb == "create" else write.old
@@ -227,6 +239,8 @@ RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] =
     ("storage.k8s.io", "csinodes", ""): csi_node,
     ("resource.k8s.io", "resourceslices", ""): resource_slice,
     ("certificates.k8s.io", "certificatesigningrequests", ""): certificate_request,
+    ("certificates.k8s.io", "podcertificaterequests", ""): pod_certificate,
+    ("certificates.k8s.io", "podcertificaterequests", "status"): pod_certificate,
 }
 """The NodeRestriction rules, keyed by API group, resource and subresource."""
 
@@ -268,6 +282,9 @@ def _referenced_resource(new: Json) -> str:
                     return "csidrivers (via CSI volumes)"
                 case "projected":
                     sources = trees.items(each, "projected.sources")
+                    for key in ("clusterTrustBundle", "podCertificate"):
+                        if any(key in source for source in sources):
+                            return f"{key.lower()}s"
                     if any(source.keys() - {"downwardAPI"} for source in sources):
                         return "serviceaccounts (via projected volumes)"
                 case _:

@@ -21,8 +21,6 @@ from ..rules.checks import Causes
 from ..rules.condition_rules import STATUSES
 
 EXPIRATION_S_MIN: Final = 600
-SIGNER_BYTES_MAX: Final = 571
-"""The length of `<domain>/<namespace>.<name>`."""
 
 _DECISIONS: Final = ("Approved", "Denied")
 _FINAL: Final = (*_DECISIONS, "Failed")
@@ -128,7 +126,11 @@ class CertificateSigningRequests(Strategy):
             if usage not in _USAGES:
                 yield checks.not_supported(f"spec.usages[{index}]", usage, _USAGES)
         yield from checks.unique("spec.usages", usages)
-        yield from _signer("spec.signerName", spec.get("signerName") or "")
+        signer = spec.get("signerName") or ""
+        if signer == well_known.LEGACY_SIGNER:
+            detail = "the legacy signerName is not allowed via this API version"
+            yield checks.invalid("spec.signerName", signer, detail)
+        yield from certificate_rules.signer_name("spec.signerName", signer)
         expiration_s = spec.get("expirationSeconds")
         if expiration_s is not None and expiration_s < EXPIRATION_S_MIN:
             yield checks.invalid(
@@ -154,40 +156,6 @@ class CertificateSigningRequests(Strategy):
         if before.get("certificate") and after.get("certificate") != before["certificate"]:
             detail = "updates may not modify existing certificate content"
             yield checks.forbidden("status.certificate", detail)
-
-
-def _signer(field: str, name: str) -> Causes:
-    if not name:
-        yield checks.required(field)
-        return
-    if name == well_known.LEGACY_SIGNER:
-        detail = "the legacy signerName is not allowed via this API version"
-        yield checks.invalid(field, name, detail)
-        return
-    domain, _, path = name.partition("/")
-    if name.count("/") != 1:
-        yield checks.invalid(
-            field,
-            name,
-            "must be a fully qualified domain and path of the form 'example.com/signer-name'",
-        )
-        return
-    yield from checks.at_most_bytes(field, domain, names.DNS1123_SUBDOMAIN_LENGTH_MAX)
-    yield from _labels(field, domain, names.dns1123_label)
-    if "." not in domain:
-        detail = "should be a domain with at least two segments separated by dots"
-        yield checks.invalid(field, domain, detail)
-    yield from _labels(field, path, names.dns1123_subdomain)
-    yield from checks.at_most_bytes(field, name, SIGNER_BYTES_MAX)
-
-
-def _labels(field: str, name: str, rule: checks.NameRule) -> Causes:
-    """Validate each dot-separated label, stopping at the first invalid one."""
-    for label in name.split("."):
-        if messages := rule(label):
-            for message in messages:
-                yield checks.invalid(field, name, f'validating label "{label}": {message}')
-            return
 
 
 def _status(status: Json) -> Causes:

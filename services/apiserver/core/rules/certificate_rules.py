@@ -1,16 +1,25 @@
-"""Validation of PEM certificates and certificate requests.
+"""Validation of PEM certificates, certificate requests and signer names.
 
 Source: Kubernetes pkg/apis/certificates/validation/validation.go. Differs: errors within a PEM
 block are less detailed than those of Go's parser.
 """
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from pybernetes.formats.certificates import subject_in
+from pybernetes.machinery import names
+
+from .. import trees
+from . import checks
+from .checks import Causes
 
 REQUEST: Final = "CERTIFICATE REQUEST"
 CERTIFICATE: Final = "CERTIFICATE"
+SIGNER_BYTES_MAX: Final = 571
+"""The length of `<domain>/<namespace>.<name>`."""
+USER_ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
 
 _BLOCK: Final = re.compile(rb"-----BEGIN ([^\n-]*)-----\s*\n(.*?\n)-----END \1-----", re.DOTALL)
 
@@ -55,3 +64,66 @@ def subject_values(pem: bytes, attribute: str) -> list[str]:
 
     subject = subject_in(x509.load_pem_x509_csr(pem))
     return [str(each.value) for each in subject if each.rfc4514_attribute_name == attribute]
+
+
+def signer_name(field: str, name: str) -> Causes:
+    """Require a signer name, such as `example.com/signer`."""
+    if not name:
+        yield checks.required(field)
+        return
+    domain, _, path = name.partition("/")
+    if name.count("/") != 1:
+        yield checks.invalid(
+            field,
+            name,
+            "must be a fully qualified domain and path of the form 'example.com/signer-name'",
+        )
+        return
+    yield from checks.at_most_bytes(field, domain, names.DNS1123_SUBDOMAIN_LENGTH_MAX)
+    yield from _labels(field, domain, names.dns1123_label)
+    if "." not in domain:
+        detail = "should be a domain with at least two segments separated by dots"
+        yield checks.invalid(field, domain, detail)
+    yield from _labels(field, path, names.dns1123_subdomain)
+    yield from checks.at_most_bytes(field, name, SIGNER_BYTES_MAX)
+
+
+def is_kubernetes_signer(name: str) -> bool:
+    """Return whether a signer's domain is kubernetes.io or a subdomain of it."""
+    return f".{name.partition('/')[0]}".endswith(".kubernetes.io")
+
+
+def bundle_name(signer: str) -> checks.NameRule:
+    """Return the name rule for a signer's ClusterTrustBundles, or for those without one."""
+    prefix = f"{signer.replace('/', ':')}:" if signer else ""
+
+    def rule(name: str) -> names.Messages:
+        if not signer and ":" in name:
+            return ('ClusterTrustBundle without signer name must not have ":" in its name',)
+        if not name.startswith(prefix):
+            subject = f"ClusterTrustBundle for signerName {signer}"
+            return (f"{subject} must be named with prefix {prefix}",)
+        return names.dns1123_subdomain(name.removeprefix(prefix))
+
+    return rule
+
+
+def user_annotations(field: str, annotations: Mapping[str, str]) -> Causes:
+    """Validate the annotations that a pod passes to a signer: their keys need a domain."""
+    for key in map(str.lower, annotations):
+        if errors := checks.required_name(field, key, names.qualified_name):
+            yield from errors
+        elif "/" not in key:
+            detail = 'must be a domain-prefixed key (such as "acme.io/foo")'
+            yield checks.invalid(field, key, detail)
+    if trees.bytes_of(annotations) > USER_ANNOTATIONS_BYTES_MAX:
+        yield checks.too_long(field, USER_ANNOTATIONS_BYTES_MAX)
+
+
+def _labels(field: str, name: str, rule: checks.NameRule) -> Causes:
+    """Validate each dot-separated label, stopping at the first invalid one."""
+    for label in name.split("."):
+        if messages := rule(label):
+            for message in messages:
+                yield checks.invalid(field, name, f'validating label "{label}": {message}')
+            return

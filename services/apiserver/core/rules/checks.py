@@ -34,6 +34,11 @@ def invalid(field: str, value: Any, detail: str) -> Cause:
     return Cause(field, "FieldValueInvalid", f"Invalid value: {_format_value(value)}: {detail}")
 
 
+def invalid_unshown(field: str, detail: str) -> Cause:
+    """Return `Invalid value: <detail>`, for a value that is too large to show."""
+    return Cause(field, "FieldValueInvalid", f"Invalid value: {detail}")
+
+
 def required(field: str, detail: str = "") -> Cause:
     """Return `Required value: <detail>`."""
     return Cause(field, "FieldValueRequired", _joined("Required value", detail))

@@ -15,8 +15,11 @@ MESSAGE_BYTES_MAX: Final = 32 * 1024
 STATUSES: Final = ("False", "True", "Unknown")
 
 
-def conditions(field: str, items: list[Any] | None) -> Causes:
-    """Validate metav1.Conditions: unique types, a status, lastTransitionTime and reason."""
+def conditions(field: str, items: list[Any] | None, missing: str = "must be set") -> Causes:
+    """Validate metav1.Conditions: unique types, a status, lastTransitionTime and reason.
+
+    `missing` is the detail of the error for a missing field.
+    """
     seen: set[str] = set()
     for index, condition in enumerate(items or ()):
         path, type_ = f"{field}[{index}]", condition.get("type") or ""
@@ -31,11 +34,11 @@ def conditions(field: str, items: list[Any] | None) -> Causes:
             detail = "must be greater than or equal to zero"
             yield checks.invalid(f"{path}.observedGeneration", generation, detail)
         if not condition.get("lastTransitionTime"):
-            yield checks.required(f"{path}.lastTransitionTime", "must be set")
+            yield checks.required(f"{path}.lastTransitionTime", missing)
         if reason := condition.get("reason"):
             yield from checks.named(f"{path}.reason", reason, names.condition_reason)
             yield from checks.at_most_bytes(f"{path}.reason", reason, REASON_BYTES_MAX)
         else:
-            yield checks.required(f"{path}.reason", "must be set")
+            yield checks.required(f"{path}.reason", missing)
         message = condition.get("message") or ""
         yield from checks.at_most_bytes(f"{path}.message", message, MESSAGE_BYTES_MAX)

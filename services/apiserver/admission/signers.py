@@ -1,0 +1,81 @@
+"""Who may act for a signer: publish its ClusterTrustBundles, or answer its PodCertificateRequests.
+
+Source: Kubernetes plugin/pkg/admission/certificates/ctbattest,
+pkg/registry/certificates/podcertificaterequest.
+"""
+
+from datetime import timedelta
+from typing import Final
+
+from pybernetes.component.clock import Clock
+from pybernetes.machinery import errors, timestamps
+from pybernetes.machinery.resource import Resource
+
+from ..auth.authz import Authorizers
+from ..auth.nodes import POD_CERTIFICATES
+from ..core import trees
+from ..core.rules import checks
+from ..writing.admission_chain import Attributes
+from .certificates import GROUP, may_use_signer
+from .role_escalation import only_gc_fields_changed
+
+SKEW_MAX: Final = timedelta(minutes=5)
+_SIGNER, _START = "spec.signerName", "status.notBefore"
+
+
+class ClusterTrustBundleAttest:
+    """Writing a signer's ClusterTrustBundle requires the `attest` verb on that signer."""
+
+    name = "ClusterTrustBundleAttest"
+
+    def __init__(self, authorizers: Authorizers) -> None:
+        self._authorizers = authorizers
+
+    def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
+        is_bundle = (resource.group, resource.plural) == (GROUP, "clustertrustbundles")
+        return is_bundle and verb in ("create", "update")
+
+    async def validate(self, attributes: Attributes) -> None:
+        user, new, old = attributes.user, attributes.new, attributes.old
+        signer = trees.text(new, _SIGNER)
+        if user is None or not signer or (new and old and only_gc_fields_changed(new, old)):
+            return
+        if not await may_use_signer(self._authorizers, user, "attest", signer):
+            raise attributes.forbidden(f'user not permitted to attest for signerName "{signer}"')
+
+    def basis(self, attributes: Attributes) -> None:
+        """Not cacheable: every write is authorized."""
+
+
+class PodCertificateSigning:
+    """Changing a PodCertificateRequest's status requires `sign`, and a certificate that is new.
+
+    In Kubernetes both are part of validation, so they cannot be disabled, and the error is Invalid.
+    """
+
+    name = "PodCertificateSigning"
+
+    def __init__(self, authorizers: Authorizers, clock: Clock) -> None:
+        self._authorizers = authorizers
+        self._clock = clock
+
+    def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
+        return (verb, resource, subresource) == ("update", POD_CERTIFICATES, "status")
+
+    async def validate(self, attributes: Attributes) -> None:
+        user, new, old = attributes.user, attributes.new, attributes.old
+        if user is None or trees.members(new, "status") == trees.members(old, "status"):
+            return
+        signer, start = trees.text(old, _SIGNER), trees.text(new, _START)
+        if start and abs(timestamps.parse(start) - self._clock.now()) >= SKEW_MAX:
+            detail = "must be set to within 5 minutes of kube-apiserver's current time"
+            cause = checks.invalid(_START, start, detail)
+        elif await may_use_signer(self._authorizers, user, "sign", signer):
+            return
+        else:
+            detail = f'User "{user.name}" is not permitted to "sign" for signer "{signer}"'
+            cause = checks.forbidden(_SIGNER, detail)
+        raise errors.invalid(attributes.resource, attributes.name, [cause])
+
+    def basis(self, attributes: Attributes) -> None:
+        """Not cacheable: every write is authorized."""

@@ -1,0 +1,60 @@
+"""NodeRestriction rules that compare a PodCertificateRequest with the objects that it names.
+
+Source: Kubernetes plugin/pkg/admission/noderestriction.
+"""
+
+from pybernetes.machinery import well_known
+from pybernetes.machinery.errors import Unexplained
+from pybernetes.machinery.resource import Json
+
+from .. import trees
+from .node_restriction import NodeWrite
+
+
+def violation(write: NodeWrite, account: Json | None) -> str | None:
+    """Return why a node may not request a certificate for this pod and ServiceAccount, or None.
+
+    Raises Unexplained if an object is missing or was recreated, so that a kubelet retries.
+    """
+    spec, node = trees.members(write.new, "spec"), write.node
+    pod = f'pod "{write.namespace}/{spec["podName"]}"'
+    request = f"PodCertificateRequest for {pod}"
+    if not write.uid:
+        raise _missing(f'node "{node}"', f'node "{node}"')
+    if spec["nodeUID"] != write.uid:
+        detail = f'inconsistent with the running node ("{write.uid}")'
+        raise Unexplained(f'{request} names node UID "{spec["nodeUID"]}", {detail}')
+    if write.pod is None:
+        raise _missing(pod, f'pod "{spec["podName"]}"')
+    if spec["podUID"] != (uid := trees.text(write.pod, "metadata.uid")):
+        detail = f'which differs from running pod "{uid}"'
+        raise Unexplained(f'{request} contains pod UID ("{spec["podUID"]}") {detail}')
+    if trees.text(write.pod, "spec.nodeName") != node:
+        return f'{pod} is not running on node "{node}" named in the PodCertificateRequest'
+    if well_known.MIRROR_POD in trees.annotations_of(write.pod):
+        return f"{pod} is a mirror pod"
+    name, named_uid = spec["serviceAccountName"], spec["serviceAccountUID"]
+    if name != (actual := trees.text(write.pod, "spec.serviceAccountName")):
+        detail = f'that differs from running pod ("{actual}")'
+        return f'{request} contains serviceAccountName ("{name}") {detail}'
+    if account is None:
+        raise _missing(f'service account "{write.namespace}/{name}"', f'serviceaccount "{name}"')
+    if named_uid != (uid := trees.text(account, "metadata.uid")):
+        detail = f'which differs from the running service account ("{uid}")'
+        raise Unexplained(f'{request} names service account UID "{named_uid}", {detail}')
+    return None
+
+
+def mounts_signer(pod: Json | None, signer: str) -> bool:
+    """Return whether a pod has a podCertificate projection for a signer."""
+    return any(
+        trees.text(source, "podCertificate.signerName") == signer
+        for volume in trees.items(pod, "spec.volumes")
+        for source in trees.items(volume, "projected.sources")
+    )
+
+
+def _missing(subject: str, key: str) -> Unexplained:
+    return Unexplained(
+        f"while retrieving {subject} named in the PodCertificateRequest: {key} not found"
+    )

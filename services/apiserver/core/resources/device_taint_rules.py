@@ -1,0 +1,70 @@
+"""resource.k8s.io/v1 DeviceTaintRule: a taint on all devices that match a selector.
+
+Source: Kubernetes pkg/registry/resource/devicetaintrule, pkg/apis/resource/validation.
+"""
+
+from typing import Final
+
+from pybernetes.machinery import names, timestamps
+from pybernetes.machinery.resource import Json
+
+from .. import columns as cols
+from .. import trees
+from ..resource import OBJECT_METADATA, Context, Strategy
+from ..rules import checks, condition_rules, device_rules
+from ..rules.checks import Causes
+
+CONDITIONS_MAX: Final = 8
+_SELECTOR, _TAINT = "spec.deviceSelector", "spec.taint"
+
+
+class DeviceTaintRules(Strategy):
+    """resource.k8s.io/v1 DeviceTaintRule."""
+
+    skips_schema_validation = True
+    has_status = True
+    has_generation = True
+    status_preserves = OBJECT_METADATA
+    columns = (
+        cols.NAME,
+        cols.at("Key", f"{_TAINT}.key"),
+        cols.at("Value", f"{_TAINT}.value"),
+        cols.at("Effect", f"{_TAINT}.effect"),
+        cols.aged("TimeAdded", f"{_TAINT}.timeAdded", ""),
+        cols.AGE,
+    )
+
+    def prepare_for_create(self, obj: Json, ctx: Context) -> None:
+        """Default timeAdded."""
+        super().prepare_for_create(obj, ctx)
+        trees.members(obj, _TAINT).setdefault("timeAdded", timestamps.format(ctx.now))
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        """Restart timeAdded with a new effect, unless the client sets another time."""
+        taint, before = trees.members(new, _TAINT), trees.members(old, _TAINT)
+        added, is_new_effect = taint.get("timeAdded"), taint.get("effect") != before.get("effect")
+        if not added or (is_new_effect and added == before.get("timeAdded")):
+            taint["timeAdded"] = timestamps.format(ctx.now)
+        super().prepare_for_update(new, old, ctx)
+
+    def validate(self, obj: Json) -> Causes:
+        """Validate the selector and the taint."""
+        selector = trees.members(obj, _SELECTOR)
+        if (driver := selector.get("driver")) is not None:
+            yield from checks.driver(f"{_SELECTOR}.driver", driver)
+        if (pool := selector.get("pool")) is not None:
+            yield from device_rules.pool(f"{_SELECTOR}.pool", pool)
+        if (device := selector.get("device")) is not None:
+            yield from checks.named(f"{_SELECTOR}.device", device, names.dns1123_label)
+        yield from device_rules.taint(_TAINT, trees.members(obj, _TAINT))
+
+    def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
+        """Validate the conditions."""
+        field = "status.conditions"
+        conditions = trees.items(new, field)
+        yield from condition_rules.conditions(field, conditions, missing="")
+        if len(conditions) > CONDITIONS_MAX:
+            yield checks.too_many(field, len(conditions), CONDITIONS_MAX)
+
+
+STRATEGY: Final = DeviceTaintRules()

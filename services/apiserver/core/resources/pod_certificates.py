@@ -1,0 +1,159 @@
+"""certificates.k8s.io/v1 PodCertificateRequest: a node asks a signer for a pod's certificate.
+
+The spec is immutable, and the status is written once. `admission/signers.py` checks who writes it,
+and when.
+Source: Kubernetes pkg/registry/certificates/podcertificaterequest, pkg/apis/certificates.
+"""
+
+import base64
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from pybernetes.machinery import names
+from pybernetes.machinery.resource import Json
+
+from .. import columns as cols
+from .. import trees
+from ..resource import OBJECT_METADATA, Strategy
+from ..rules import certificate_rules, checks, condition_rules, issued_certificates
+from ..rules.checks import Causes
+from ..rules.issued_certificates import LIFETIME_S_MIN, STUB
+
+LIFETIME_S_MAX: Final = 91 * 24 * 3600
+KUBERNETES_LIFETIME_S_MAX: Final = 24 * 3600
+"""The limit for the signers of kubernetes.io."""
+UID_BYTES_MAX: Final = 128
+STUB_BYTES_MAX: Final = 10 * 1024
+RSA_BITS: Final = (3072, 4096)
+
+_STATES: Final = ("Issued", "Denied", "Failed")
+_SIGNER, _ANNOTATIONS = "spec.signerName", "spec.unverifiedUserAnnotations"
+_CONDITIONS: Final = "status.conditions"
+
+
+class PodCertificateRequests(Strategy):
+    """certificates.k8s.io/v1 PodCertificateRequest."""
+
+    skips_schema_validation = True
+    needs_resource_version = True
+    has_status = True
+    status_preserves = OBJECT_METADATA
+    field_paths: ClassVar[Mapping[str, str]] = {
+        path: path for path in ("metadata.name", _SIGNER, "spec.podName", "spec.nodeName")
+    }
+    columns = (
+        cols.NAME,
+        cols.at("PodName", "spec.podName"),
+        cols.at("ServiceAccountName", "spec.serviceAccountName"),
+        cols.at("NodeName", "spec.nodeName"),
+        cols.at("SignerName", _SIGNER),
+        cols.computed(
+            "State",
+            lambda obj: _state(obj) or "Pending",
+            "Whether the request is pending, issued, denied or failed.",
+        ),
+        cols.computed(
+            "UnverifiedUserAnnotations",
+            lambda obj: cols.label_text(trees.members(obj, _ANNOTATIONS)),
+            "What the pod's author passes to the signer.",
+        ),
+    )
+
+    def validate_create(self, obj: Json) -> Causes:
+        """Validate the signer, the identity, the lifetime and the key."""
+        signer = trees.text(obj, _SIGNER)
+        yield from certificate_rules.signer_name(_SIGNER, signer)
+        yield from certificate_rules.user_annotations(
+            _ANNOTATIONS, trees.members(obj, _ANNOTATIONS)
+        )
+        for kind in ("pod", "serviceAccount", "node"):
+            name, uid = f"spec.{kind}Name", f"spec.{kind}UID"
+            yield from checks.named(name, trees.text(obj, name), names.dns1123_subdomain)
+            if not trees.text(obj, uid):
+                yield checks.invalid(uid, "", "must not be empty")
+            yield from checks.at_most_bytes(uid, trees.text(obj, uid), UID_BYTES_MAX)
+        field, is_built_in = "spec.maxExpirationSeconds", certificate_rules.is_kubernetes_signer
+        limit_s = KUBERNETES_LIFETIME_S_MAX if is_built_in(signer) else LIFETIME_S_MAX
+        if not LIFETIME_S_MIN <= (lifetime_s := trees.count(obj, field)) <= limit_s:
+            detail = f"must be in the range [{LIFETIME_S_MIN}, {limit_s}]"
+            yield checks.invalid(field, lifetime_s, detail)
+        yield from _stub(base64.b64decode(trees.text(obj, STUB)))
+
+    def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
+        """The status may only change from pending to issued, denied or failed."""
+        yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
+        status = trees.members(new, "status")
+        if status == trees.members(old, "status"):
+            return
+        if errors := list(_conditions(trees.items(new, _CONDITIONS))):
+            yield from errors
+        elif _state(old):
+            detail = "immutable after PodCertificateRequest is issued, denied, or failed"
+            yield checks.invalid_unshown("status", detail)
+        elif _state(new) == "Issued":
+            yield from issued_certificates.validate(new)
+        elif any(trees.without(status, "conditions").values()):
+            yield checks.invalid_unshown(
+                "status",
+                "non-condition status fields must be empty when denying or failing the "
+                "PodCertificateRequest"
+                if _state(new)
+                else 'status is immutable unless transitioning to "Issued", "Denied", or "Failed"',
+            )
+
+
+def _state(obj: Json) -> str:
+    """Return the type of the only condition that a valid request can have, or ""."""
+    return next((each["type"] for each in trees.items(obj, _CONDITIONS)), "")
+
+
+def _conditions(conditions: list[Json]) -> Causes:
+    has_state = False
+    for index, condition in enumerate(conditions):
+        path, kind = f"{_CONDITIONS}.[{index}]", condition.get("type") or ""
+        if kind not in _STATES:
+            yield checks.not_supported(f"{path}.type", kind, _STATES)
+            continue
+        if has_state:
+            detail = 'There may be at most one condition with type "Issued", "Denied", or "Failed"'
+            yield checks.invalid(f"{path}.type", kind, detail)
+        has_state = True
+        yield from checks.unset_or_one_of(f"{path}.status", condition.get("status", ""), ("True",))
+    yield from condition_rules.conditions(_CONDITIONS, conditions, missing="")
+
+
+def _stub(der: bytes) -> Causes:
+    """Validate the key and the signature of a PKCS #10 request; its content is up to the signer."""
+    from cryptography import x509
+    from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+
+    if not der:
+        detail = "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession)"
+        yield checks.invalid_unshown("spec", f"{detail} must be set")
+        return
+    if len(der) > STUB_BYTES_MAX:
+        yield checks.too_long(STUB, STUB_BYTES_MAX)
+        return
+    try:
+        request = x509.load_der_x509_csr(der)
+    except (ValueError, x509.InvalidVersion):
+        yield checks.invalid_unshown(STUB, "must be a valid PKCS#10 CSR")
+        return
+    key = issued_certificates.public_key(request)
+    curves = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
+    if isinstance(key, ec.EllipticCurvePublicKey) and not isinstance(key.curve, curves):
+        detail = "elliptic public keys must use curve P256, P384, or P521"
+        yield checks.invalid(STUB, f"curve P-{key.key_size}", detail)
+    elif isinstance(key, rsa.RSAPublicKey) and key.key_size not in RSA_BITS:
+        detail = "RSA keys must have modulus size 3072 or 4096"
+        yield checks.invalid(STUB, f"{key.key_size}-bit modulus", detail)
+    elif not isinstance(
+        key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey
+    ):
+        detail = "unknown public key type; supported types are Ed25519, ECDSA, and RSA"
+        yield checks.invalid_unshown(STUB, detail)
+    elif not request.is_signature_valid:
+        yield checks.invalid_unshown(STUB, "invalid signature")
+
+
+STRATEGY: Final = PodCertificateRequests()

@@ -1,0 +1,81 @@
+"""storagemigration.k8s.io/v1 StorageVersionMigration: a request to rewrite a resource's objects.
+
+Source: Kubernetes pkg/registry/storagemigration, pkg/apis/storagemigration/validation.
+"""
+
+import dataclasses
+import re
+from typing import Final
+
+from pybernetes.machinery import errors, names
+from pybernetes.machinery.resource import Json
+
+from .. import columns as cols
+from .. import trees
+from ..resource import OBJECT_METADATA, Strategy
+from ..rules import checks, condition_rules
+from ..rules.checks import Causes
+
+_GROUP, _RESOURCE = "spec.resource.group", "spec.resource.resource"
+_VERSION, _CONDITIONS = "status.resourceVersion", "status.conditions"
+_OUTCOMES: Final = {"Succeeded": "Success", "Failed": "Failed"}
+"""The final conditions, and what error messages call them."""
+
+
+class StorageVersionMigrations(Strategy):
+    """storagemigration.k8s.io/v1 StorageVersionMigration."""
+
+    skips_schema_validation = True
+    needs_resource_version = True
+    has_status = True
+    status_preserves = OBJECT_METADATA
+    columns = (
+        dataclasses.replace(cols.NAME, format=""),
+        cols.computed(
+            "Resource",
+            lambda obj: errors.qualified(trees.text(obj, _GROUP), trees.text(obj, _RESOURCE)),
+            "The resource to migrate.",
+        ),
+        cols.computed(
+            "Status",
+            lambda obj: ["Unknown", *_states(obj)][-1],
+            "Whether the migration is running, has succeeded or has failed.",
+        ),
+    )
+
+    def validate(self, obj: Json) -> Causes:
+        """Validate the names of the resource and its group."""
+        if not trees.text(obj, _RESOURCE):
+            yield checks.required(_RESOURCE, "resource is required to be set")
+        for field, rule in ((_RESOURCE, names.dns1035_label), (_GROUP, names.dns1123_subdomain)):
+            if (name := trees.text(obj, field)) and (messages := rule(name)):
+                yield checks.invalid(field, name, ",".join(messages))
+
+    def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
+        """The spec is immutable. So are the resourceVersion and the outcome, once they are set."""
+        after, before = ({"Resource": trees.at(obj, "spec.resource")} for obj in (new, old))
+        yield from checks.immutable("spec", after, before)
+        version, conditions = trees.text(new, _VERSION), trees.items(new, _CONDITIONS)
+        if version and not re.fullmatch("[1-9][0-9]*", version):
+            detail = f"resource version is not well formed: {version}"
+            yield checks.invalid(_VERSION, version, detail)
+        yield from condition_rules.conditions(_CONDITIONS, conditions, missing="")
+        yield from checks.immutable(_VERSION, version, trees.text(old, _VERSION) or version)
+        if _OUTCOMES.keys() <= set(_states(new)):
+            detail = "Both success and failed conditions cannot be true at the same time"
+            yield checks.invalid(_CONDITIONS, conditions, detail)
+        for kind, outcome in _OUTCOMES.items():
+            if kind in _states(old) and kind not in _states(new):
+                detail = f"{outcome} condition cannot be set to false once it is true"
+                yield checks.invalid(_CONDITIONS, conditions or None, detail)
+
+
+def _states(obj: Json) -> list[str]:
+    return [
+        each["type"]
+        for each in trees.items(obj, _CONDITIONS)
+        if each.get("status") == "True" and each.get("type") in ("Running", *_OUTCOMES)
+    ]
+
+
+STRATEGY: Final = StorageVersionMigrations()

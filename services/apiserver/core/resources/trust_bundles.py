@@ -1,0 +1,80 @@
+"""certificates.k8s.io/v1 ClusterTrustBundle: CA certificates that every workload may read.
+
+Source: Kubernetes pkg/registry/certificates/clustertrustbundle, pkg/apis/certificates/validation.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import ClassVar, Final
+
+from pybernetes.machinery.resource import Json
+
+from .. import columns as cols
+from .. import meta, trees
+from ..resource import Strategy
+from ..rules import certificate_rules, checks, pem_blocks
+from ..rules.checks import Causes
+
+BUNDLE_BYTES_MAX: Final = 1024 * 1024
+_SIGNER, _BUNDLE = "spec.signerName", "spec.trustBundle"
+
+
+class ClusterTrustBundles(Strategy):
+    """certificates.k8s.io/v1 ClusterTrustBundle."""
+
+    skips_schema_validation = True
+    needs_resource_version = True
+    name_rule = staticmethod(lambda name: ())  # it depends on the signer
+    field_paths: ClassVar[Mapping[str, str]] = {path: path for path in ("metadata.name", _SIGNER)}
+    columns = (cols.NAME, cols.at("SignerName", _SIGNER, cols.NONE))
+
+    def validate_metadata(self, obj: Json) -> Causes:
+        """The name begins with the signer's."""
+        rule = certificate_rules.bundle_name(trees.text(obj, _SIGNER))
+        return meta.validate_name(trees.members(obj, "metadata"), rule)
+
+    def validate(self, obj: Json) -> Causes:
+        """Require at least one CA certificate, and nothing else."""
+        if signer := trees.text(obj, _SIGNER):
+            yield from certificate_rules.signer_name(_SIGNER, signer)
+        bundle = trees.text(obj, _BUNDLE)
+        if len(bundle.encode()) > BUNDLE_BYTES_MAX:
+            yield checks.too_long(_BUNDLE, BUNDLE_BYTES_MAX)
+            return
+        for fault in _faults(list(pem_blocks.blocks(bundle))):
+            yield checks.invalid(_BUNDLE, "<value omitted>", fault)
+
+    def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
+        """The signer is immutable."""
+        return checks.immutable(_SIGNER, trees.text(new, _SIGNER), trees.text(old, _SIGNER))
+
+
+def _faults(blocks: list[pem_blocks.Block]) -> Iterator[str]:
+    if not blocks:
+        yield "at least one trust anchor must be provided"
+    faults = [f"entry {index} {why}" for index, each in enumerate(blocks) if (why := _fault(each))]
+    yield from faults
+    positions: dict[bytes, list[str]] = defaultdict(list)
+    for index, block in enumerate(() if faults else blocks):
+        positions[block.der].append(str(index))
+    for indices in positions.values():
+        if len(indices) > 1:
+            yield f"duplicate trust anchor (indices [{' '.join(indices)}])"
+
+
+def _fault(block: pem_blocks.Block) -> str:
+    from cryptography.x509 import BasicConstraints
+
+    if block.type != certificate_rules.CERTIFICATE:
+        return f"has bad block type: {block.type}"
+    if block.has_headers:
+        return "has PEM block headers"
+    if (certificate := block.certificate()) is None:
+        return "does not parse as X.509"
+    extensions = (extension.value for extension in certificate.extensions)
+    if any(isinstance(each, BasicConstraints) and each.ca for each in extensions):
+        return ""
+    return "does not have the CA bit set"
+
+
+STRATEGY: Final = ClusterTrustBundles()

@@ -1,0 +1,133 @@
+"""Validation of the certificate chain and the times in an issued PodCertificateRequest.
+
+Source: Kubernetes pkg/apis/certificates/validation/validation.go.
+"""
+
+import base64
+import re
+from datetime import timedelta
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from pybernetes.machinery import timestamps
+from pybernetes.machinery.resource import Json
+
+from .. import trees
+from . import checks, pem_blocks
+from .certificate_rules import CERTIFICATE
+from .checks import Causes
+
+if TYPE_CHECKING:
+    from cryptography import x509
+
+CHAIN_BYTES_MAX: Final = 100 * 1024
+LIFETIME_S_MIN: Final = 3600
+REFRESH_MARGIN: Final = timedelta(minutes=10)
+"""The least time between `beginRefreshAt` and either end of the certificate's validity."""
+
+STUB, _CHAIN = "spec.stubPKCS10Request", "status.certificateChain"
+_START, _END, _REFRESH = "status.notBefore", "status.notAfter", "status.beginRefreshAt"
+_ONLY_CERTIFICATES: Final = "issued certificate chain must consist entirely of {} PEM blocks"
+_ATOMS: Final = r"[\w!#$%&'*+/=?^`{|}~-]+(\.[\w!#$%&'*+/=?^`{|}~-]+)*"
+_EMAIL: Final = rf'({_ATOMS}|"[^"]+")@({_ATOMS}|\[[0-9A-Fa-f:.]+\])'
+
+
+def validate(request: Json) -> Causes:
+    """Require a chain whose leaf has the requested key, and the times that the status reports."""
+    from cryptography import x509
+
+    text = trees.text(request, _CHAIN)
+    if len(text.encode()) > CHAIN_BYTES_MAX:
+        yield checks.too_long(_CHAIN, CHAIN_BYTES_MAX)
+        return
+    chain = list(pem_blocks.blocks(text))
+    leaf = chain[0].certificate() if chain and chain[0].type == CERTIFICATE else None
+    if leaf is None:
+        yield checks.invalid(_CHAIN, text, _why_no_leaf(chain))
+        return
+    errors = list(_alternative_names(leaf))
+    stub = x509.load_der_x509_csr(base64.b64decode(trees.text(request, STUB)))
+    if public_key(leaf) != public_key(stub):
+        detail = "leaf certificate was not issued to the requested public key"
+        errors.append(checks.invalid(_CHAIN, text, detail))
+    else:
+        errors += _missing_times(request)
+    yield from (
+        errors or list(islice(_times(request, leaf), 1)) or islice(_issuers(text, chain[1:]), 1)
+    )
+
+
+def public_key(signed: "x509.Certificate | x509.CertificateSigningRequest") -> object:
+    """Return the public key, or None if its type is unknown or it is malformed."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+
+    try:
+        return signed.public_key()
+    except (ValueError, UnsupportedAlgorithm):
+        return None
+
+
+def _why_no_leaf(chain: list[pem_blocks.Block]) -> str:
+    if not chain:
+        return "issued certificate chain must contain at least one certificate"
+    if chain[0].type != CERTIFICATE:
+        return _ONLY_CERTIFICATES.format(CERTIFICATE)
+    return "leaf certificate does not parse as valid X.509"
+
+
+def _alternative_names(leaf: "x509.Certificate") -> Causes:
+    from cryptography import x509
+
+    for names in (extension.value for extension in leaf.extensions):
+        if not isinstance(names, x509.SubjectAlternativeName):
+            continue
+        for name in names.get_values_for_type(x509.DNSName):
+            for is_broken, detail in (
+                (not name, " should not contain empty DNSName"),
+                (".." in name, "'s DNSName should not contain '..'"),
+                (name != name.strip("."), "'s DNSName should not start or end with '.'"),
+            ):
+                if is_broken:
+                    yield checks.invalid(_CHAIN, name, f"leaf certificate{detail}")
+        for address in names.get_values_for_type(x509.RFC822Name):
+            if not re.fullmatch(_EMAIL, address):
+                detail = "leaf certificate should not contain invalid EmailAddress"
+                yield checks.invalid(_CHAIN, address, detail)
+
+
+def _missing_times(request: Json) -> Causes:
+    for field, detail in (
+        (_START, "consistent with the issued certificate"),
+        (_END, "consistent with the issued certificate"),
+        (_REFRESH, "in the range [notbefore+10min, notafter-10min]"),
+    ):
+        if not trees.text(request, field):
+            yield checks.required(field, f"must be present and {detail}")
+
+
+def _times(request: Json, leaf: "x509.Certificate") -> Causes:
+    start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
+    for field, name, time in ((_START, "NotBefore", start), (_END, "NotAfter", end)):
+        if timestamps.parse(reported := trees.text(request, field)) != time:
+            detail = f"must be set to the {name} time encoded in the leaf certificate"
+            yield checks.invalid(field, reported, detail)
+    lifetime_s = int((end - start).total_seconds())
+    limit_s, lifetime_ns = trees.count(request, "spec.maxExpirationSeconds"), lifetime_s * 10**9
+    if lifetime_s < LIFETIME_S_MIN:
+        yield checks.invalid(_CHAIN, lifetime_ns, "leaf certificate lifetime must be >= 1 hour")
+    if lifetime_s > limit_s:
+        detail = f"leaf certificate lifetime must be <= spec.maxExpirationSeconds ({limit_s})"
+        yield checks.invalid(_CHAIN, lifetime_ns, detail)
+    refresh = timestamps.parse(reported := trees.text(request, _REFRESH))
+    for margin, side in ((refresh - start, f"after {_START}"), (end - refresh, f"before {_END}")):
+        if margin < REFRESH_MARGIN:
+            yield checks.invalid(_REFRESH, reported, f"must be at least 10 minutes {side}")
+
+
+def _issuers(text: str, blocks: list[pem_blocks.Block]) -> Causes:
+    for block in blocks:
+        if block.type != CERTIFICATE:
+            yield checks.invalid(_CHAIN, text, _ONLY_CERTIFICATES.format("CERTFICATE"))  # sic
+        elif block.certificate() is None:
+            detail = "intermediate certificate does not parse as valid X.509"
+            yield checks.invalid(_CHAIN, text, detail)
