@@ -26,6 +26,7 @@ UID_BYTES_MAX: Final = 128
 STUB_BYTES_MAX: Final = 10 * 1024
 RSA_BITS: Final = (3072, 4096)
 
+_CURVES: Final = ("secp256r1", "secp384r1", "secp521r1")
 _STATES: Final = ("Issued", "Denied", "Failed")
 _SIGNER, _ANNOTATIONS = "spec.signerName", "spec.unverifiedUserAnnotations"
 _CONDITIONS: Final = "status.conditions"
@@ -140,10 +141,9 @@ def _stub(der: bytes) -> Causes:
         yield checks.invalid_unshown(STUB, "must be a valid PKCS#10 CSR")
         return
     key = issued_certificates.public_key(request)
-    curves = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
-    if isinstance(key, ec.EllipticCurvePublicKey) and not isinstance(key.curve, curves):
+    if isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name not in _CURVES:
         detail = "elliptic public keys must use curve P256, P384, or P521"
-        yield checks.invalid(STUB, f"curve P-{key.key_size}", detail)
+        yield checks.invalid(STUB, f"curve {key.curve.name}".replace("secp224r1", "P-224"), detail)
     elif isinstance(key, rsa.RSAPublicKey) and key.key_size not in RSA_BITS:
         detail = "RSA keys must have modulus size 3072 or 4096"
         yield checks.invalid(STUB, f"{key.key_size}-bit modulus", detail)

@@ -14,8 +14,7 @@ if TYPE_CHECKING:
 
 _BLOCK: Final = re.compile(
     r"^-----BEGIN (.*)-----[ \t]*\r?\n"
-    r"((?:(?!-----(?:BEGIN|END) )[^\n:]*:.*\n)*+)"
-    r"((?:(?!-----(?:BEGIN|END) ).*\n)*+)"
+    r"((?:(?!-----(?:BEGIN|END) ).*\n)*)"
     r"-----END \1-----[ \t]*\r?$",
     re.MULTILINE,
 )
@@ -47,9 +46,11 @@ class Block:
 
 def blocks(text: str) -> Iterator[Block]:
     """Yield the well-formed blocks."""
-    for kind, headers, body in _BLOCK.findall(text):
+    for kind, content in _BLOCK.findall(text):
+        _, colon, rest = content.rpartition(":")
+        body = rest.partition("\n")[2] if colon else rest  # the lines after the last header
         try:
             der = base64.b64decode(body.encode().translate(None, _WHITESPACE), validate=True)
         except binascii.Error:
             continue
-        yield Block(kind, bool(headers), der)
+        yield Block(kind, bool(colon), der)
