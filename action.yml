@@ -17,6 +17,9 @@ inputs:
   kubeconfig:
     description: Kubeconfig to add the cluster to (default $KUBECONFIG or ~/.kube/config).
     default: ""
+  kubernetes_version:
+    description: Kubernetes version of the new cluster, such as 1.37 or latest, unless config names a node image.
+    default: ""
   runtime:
     description: Container runtime (auto, process, docker or cri).
     default: auto
@@ -56,10 +59,14 @@ runs:
         INPUT_FROM: ${{ inputs.from }}
         INPUT_KUBECONFIG: ${{ inputs.kubeconfig }}
         INPUT_INSTALL_ONLY: ${{ inputs.install_only }}
+        INPUT_KUBERNETES_VERSION: ${{ inputs.kubernetes_version }}
         PYBERNETES_KIND_RUNTIME: ${{ inputs.runtime }}
       run: |
         source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
-        refuse_with_from config= install_only=false
+        refuse_with_from config= kubernetes_version= install_only=false
+        if [ -n "$INPUT_KUBERNETES_VERSION" ]; then
+          export PYBERNETES_KIND_KUBERNETES_VERSION=$INPUT_KUBERNETES_VERSION
+        fi
         case "$INPUT_INSTALL_ONLY" in
           true) exit 0 ;;
           false) ;;

@@ -29,8 +29,9 @@ choose_kubernetes() {
     30) kubernetes=1.34 ;;
     31) kubernetes=1.35 ;;
     32) kubernetes=1.36 ;;
+    33) kubernetes=1.37 ;;
     *)
-        if ((BASH_REMATCH[1] < 24)); then kubernetes=1.31; else kubernetes=1.36; fi
+        if ((BASH_REMATCH[1] < 24)); then kubernetes=1.31; else kubernetes=1.37; fi
         [ -n "${INPUT_NODE_IMAGE:-}" ] || echo "::warning::The default Kubernetes version of kind" \
             "$INPUT_VERSION cannot be emulated. A cluster without a node image gets $kubernetes."
         ;;

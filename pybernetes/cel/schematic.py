@@ -64,7 +64,7 @@ def _same_items(kind: CelType, one: list[Any], other: list[Any], spend: Spend) -
         return all(same(element_type, item, match, spend, nested=True) for item, match in pairs)
     identity = _identity(kind.keys)
     by_identity = {identity(item): item for item in one}
-    return all(
+    return len({*map(identity, other)}) == len(by_identity) and all(
         (key := identity(item)) in by_identity
         and same(element_type, by_identity[key], item, spend, nested=True)
         for item in other

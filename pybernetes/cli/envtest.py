@@ -15,8 +15,8 @@ from .arguments import Commands
 def add_command(commands: Commands) -> None:
     help = "Print a directory for envtest's KUBEBUILDER_ASSETS. It has etcd and kube-apiserver."
     add = commands.add("envtest", _envtest, help).add_argument
-    help = f"Kubernetes version, {releases.SUPPORTED}, such as 1.33 or 1.33.x;"
-    help += " others get the nearest (default: the latest)"
+    help = f"Kubernetes version, {releases.SUPPORTED}, such as 1.33, 1.33.x or latest;"
+    help += f" others get the nearest (default {releases.DEFAULT.name})"
     add("version", nargs="?", default="", metavar="VERSION", help=help)
     help = "where to create the directory (default ~/.cache/pybernetes/envtest)"
     add("--bin-dir", metavar="DIR", help=help)
@@ -25,7 +25,7 @@ def add_command(commands: Commands) -> None:
 def _envtest(arguments: argparse.Namespace) -> int:
     version = arguments.version.removesuffix("!")  # setup-envtest's "newest patch release"
     try:
-        minor, is_exact = releases.nearest("" if version == "latest" else version)
+        minor, is_exact = releases.nearest(version)
     except ValueError as error:
         raise ClusterError(str(error)) from error
     release = releases.Release(minor)

@@ -49,7 +49,8 @@ def add_command(commands: Commands) -> None:
     add("--junit", metavar="FILE", type=Path, help="also write the report as JUnit XML")
     help = "exit with 3 if the time limit leaves plans untried"
     add("--fail-incomplete", action="store_true", help=help)
-    help = f"Kubernetes version to emulate, {releases.SUPPORTED} (default {releases.DEFAULT.name})"
+    help = f"Kubernetes version to emulate, {releases.SUPPORTED} or latest"
+    help += f" (default {releases.DEFAULT.name})"
     add("--kubernetes-version", metavar="VERSION", default="", help=help)
     help = "feature gates of the API, as NAME=true or NAME=false; can be repeated"
     add("--feature-gates", metavar="LIST", default="", action=CommaSeparated, help=help)

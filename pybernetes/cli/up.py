@@ -88,8 +88,8 @@ def _add_common_flags(add: Add) -> None:
     help = "number of nodes; can change while the cluster runs (default 1)"
     add("--nodes", metavar="N", type=int, help=help)
     help = (
-        f"Kubernetes version whose API to emulate, {releases.SUPPORTED}; can be raised after"
-        f" `down`, but not lowered (default {releases.DEFAULT.name})"
+        f"Kubernetes version whose API to emulate, {releases.SUPPORTED} or latest; can be raised"
+        f" after `down`, but not lowered (default {releases.DEFAULT.name})"
     )
     add("--kubernetes-version", metavar="VERSION", help=help)
     help = (

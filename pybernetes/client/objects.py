@@ -111,7 +111,9 @@ class ObjectsClient(RawObjects):
         Raises Gone if that resourceVersion is compacted before the next page is requested.
         """
         selection = selection_of(label_selector, field_selector)
-        pages = self._calls.pages(ref(kind.resource, namespace), selection, limit)
+        pages = self._calls.pages(
+            ref(kind.resource, namespace), selection, limit, metadata_only=is_metadata_only(kind)
+        )
         decode = msgspec.json.Decoder(kind).decode
         async with aclosing(pages):
             async for page in pages:

@@ -38,4 +38,6 @@ def providers(
     if spec.max_nodes:
         yield RealNodes(spec, config.min_nodes, agents, client, nodes, wake)
     if spec.scales_simulated:
-        yield SimulatedNodes(Path(spec.simulated_config), spec.simulated_nodes, client, nodes, wake)
+        yield SimulatedNodes(
+            Path(spec.simulated_config), spec.simulated_nodes, client, nodes, wake, config.release
+        )

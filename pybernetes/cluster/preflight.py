@@ -65,7 +65,7 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
         from pybernetes.services.scheduler.settings import parse_file
 
         try:
-            parse_file(Path(spec.scheduler_config))
+            parse_file(Path(spec.scheduler_config), spec.release)
         except ValueError as error:
             raise ClusterError(f"--scheduler-config: {spec.scheduler_config}: {error}") from error
     if "docker_login" in explicit_fields and spec.docker_login:

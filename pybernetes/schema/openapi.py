@@ -9,6 +9,7 @@ from functools import partial
 from types import MappingProxyType
 from typing import Any, Final
 
+from pybernetes.machinery.releases import NEWEST
 from pybernetes.machinery.resource import Json
 
 from .openapi_operations import Operation, Path, paths, root
@@ -19,7 +20,7 @@ from .published import Published
 from .scheme import Scheme
 from .types import Type
 
-INFO: Final[Json] = {"title": "Kubernetes", "version": "v1.36.0"}
+INFO: Final[Json] = {"title": "Kubernetes", "version": NEWEST.git_version}
 MEDIA_TYPES: Final = (
     "application/json",
     "application/vnd.kubernetes.protobuf",

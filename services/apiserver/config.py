@@ -10,6 +10,7 @@ from pybernetes.contracts.metrics_targets import parse as parse_targets
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
+from .core.rules import ips
 from .core.service_endpoints import Endpoint, endpoints_of
 from .settings import worker_count
 from .settings.admission_plugins import enabled_plugins
@@ -138,7 +139,9 @@ class Config(FlowControlOptions):
         True, "list the built-in metrics.k8s.io API in discovery, which `kubectl top` needs"
     )
     emulated_version: str = option(
-        "", f"Kubernetes release whose API to serve, {releases.SUPPORTED}; empty means the latest"
+        "",
+        f"Kubernetes release whose API to serve, {releases.SUPPORTED} or latest; empty means"
+        f" {releases.DEFAULT.name}",
     )
     feature_gates: tuple[str, ...] = option((), "feature gates, as NAME=true or NAME=false")
     compaction_interval_s: float = option(
@@ -181,6 +184,7 @@ class Config(FlowControlOptions):
                 raise ValueError("several workers require --tls-cert and --service-account-key")
         enabled_plugins(self.enable_admission_plugins, self.disable_admission_plugins)
         releases.parse(self.emulated_version, self.feature_gates)
+        _check_advertised_address(self)
         endpoints_of(self.component_endpoints)
         parse_targets(self.metrics_targets)
         if not self.etcd_servers:
@@ -241,6 +245,16 @@ class Config(FlowControlOptions):
             return int(first), int(first) + int(offset)
         first, has_last, last = first.partition("-")
         return int(first), int(last if has_last else first)
+
+
+def _check_advertised_address(config: Config) -> None:
+    """Refuse an address that no endpoint may have. Differs: loopback is allowed."""
+    address, is_published = config.advertise_address, config.endpoint_reconciler_type != "none"
+    if not address or not is_published or config.release.disables("1.37"):
+        return
+    if not ipaddress.ip_address(address).is_loopback:
+        for cause in ips.reachable("--advertise-address", address):
+            raise ValueError(f"{cause.field}: {cause.message}")
 
 
 def _translated(config: Config) -> dict[str, object]:

@@ -330,9 +330,11 @@ class Operations:
         """Delete an object. `body` is a DeleteOptions, or empty; `overrides` take precedence."""
         check_verb(target.served, target.subresource, "delete")
         options = self.delete_options(body, overrides, media_type)
-        if deletion.is_unsafe(options, dry_run=dry_run):
+        dry_run = dry_run or bool(options.get("dryRun"))
+        refuse_dry_run = dry_run and self.resources.release.disables("1.37")
+        if deletion.is_unsafe(options, refuse_dry_run=refuse_dry_run):
             status = await self._unsafe.delete(
-                target.served, target.namespace, target.name, target.user
+                target.served, target.namespace, target.name, target.user, dry_run=dry_run
             )
             return Written(orjson.dumps(status))
         return await self._registry.delete(
@@ -340,7 +342,7 @@ class Operations:
             target.namespace,
             target.name,
             options,
-            dry_run=dry_run or bool(options.get("dryRun")),
+            dry_run=dry_run,
             user=target.user,
         )
 
@@ -356,7 +358,7 @@ class Operations:
         """Delete the selected objects; return their state before deletion."""
         check_verb(target.served, target.subresource, "deletecollection")
         options = self.delete_options(body, overrides, media_type)
-        deletion.is_unsafe(options, dry_run=dry_run, is_collection=True)
+        deletion.is_unsafe(options, is_collection=True)
         selected = self._selection(target, selectors)
         list_result = await self._reader.list(target.served, selected, ListOptions())
         entries = list_result.items
@@ -437,7 +439,7 @@ class Operations:
             name = trees.name_of(decoded.tree) or ("" if needs_name else target.name)
             if target.name not in ("", name):
                 raise BadRequest("name in URL does not match name in Binding object")
-            pods.check_binding(decoded.tree)
+            pods.check_binding(decoded.tree, self.resources.release)
             if not name:
                 raise BadRequest("Name parameter required.")
             await self._registry.modify(

@@ -7,15 +7,18 @@ value"]`.
 import copy
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
+from functools import cache
 from typing import Any
 
 from pybernetes.component.ids import SequentialIds
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.errors import Invalid
+from pybernetes.machinery.releases import DEFAULT, NEWEST, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import equality, normalise, scheme, validate
 from pybernetes.services.apiserver.core import meta, strategies
 from pybernetes.services.apiserver.core.resource import Context
+from pybernetes.services.apiserver.core.served_resources import ServedResources
 from pybernetes.services.apiserver.core.writing import validation
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
@@ -30,7 +33,7 @@ def create(kind: str, api_version: str = "v1", *, name: str = "web", **parts: An
     obj: Json = {"apiVersion": api_version, "kind": kind, "metadata": metadata, **parts}
     obj = copy.deepcopy(obj)
     assert normalise.normalise(resource_type.type, obj) == []
-    strategy = strategies.for_resource(resource.group, resource.plural)
+    strategy = strategies.of(resource_type)
     strategy.default(obj)
     namespace = "default" if resource.namespaced else ""
     meta.prepare_metadata_for_create(obj, resource, namespace, NOW, SequentialIds())
@@ -47,7 +50,7 @@ def update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -
     new = copy.deepcopy(new)  # do not alias values that `change` inserted
     resource_type = _served(old["kind"], old["apiVersion"])
     resource = resource_type.resource
-    strategy = strategies.for_resource(resource.group, resource.plural)
+    strategy = strategies.of(resource_type)
     normalise.normalise(resource_type.type, new)
     strategy.default(new)
     namespace = old["metadata"].get("namespace", "")
@@ -100,9 +103,16 @@ def errors_of(write: Callable[[], Json]) -> list[str]:
     return []
 
 
+@cache
+def served_in(release: Release) -> ServedResources:
+    """Return the resources of a release, with its strategies and with all fields."""
+    return ServedResources(scheme.load(), release)
+
+
 def _served(kind: str, api_version: str) -> scheme.ResourceType:
     group, _, version = api_version.rpartition("/")
-    resource_type = scheme.load().by_kind(group, version, kind)
+    resource_type = served_in(DEFAULT).by_kind(group, version, kind)
+    resource_type = resource_type or served_in(NEWEST).by_kind(group, version, kind)
     assert resource_type is not None, f"no kind {kind} in {api_version}"
     return resource_type
 

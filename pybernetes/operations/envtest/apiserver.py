@@ -79,7 +79,7 @@ def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator
     served = {"api/ga", "api/v1"}
     for each in scheme.load().resources():
         resource = each.resource
-        if release.serves(resource.group, resource.plural):
+        if release.serves(resource.group, resource.plural, resource.version):
             served |= {resource.api_version, f"{resource.api_version}/{resource.plural}"}
     for entry in entries:
         api, _, value = entry.partition("=")

@@ -11,6 +11,7 @@ from .custom import deprecation
 from .custom.catalogue import Catalogue
 from .custom.definition import Definition
 from .custom.kind import CustomResource
+from .emulation.strategies import STRATEGIES, OlderResource
 
 _SUBRESOURCES = frozenset(
     {
@@ -156,15 +157,21 @@ def deprecation_warning(served: ResourceType, release: Release) -> str:
 
 
 def _implemented(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
+    older = release.without("strategies")
     for resource_type in scheme.resources():
         group, plural = resource_type.resource.group, resource_type.resource.plural
         if not release.serves(group, plural, resource_type.resource.version):
             continue
-        yield dataclasses.replace(
-            resource_type,
-            subresources={
-                name: subresource
-                for name, subresource in sorted(resource_type.subresources.items())
-                if name in _SUBRESOURCES and release.serves(group, f"{plural}/{name}")
-            },
-        )
+        fields = {
+            each.name: getattr(resource_type, each.name)
+            for each in dataclasses.fields(resource_type)
+        }
+        fields["subresources"] = {
+            name: subresource
+            for name, subresource in sorted(resource_type.subresources.items())
+            if name in _SUBRESOURCES and release.serves(group, f"{plural}/{name}")
+        }
+        if (name := f"{group}/{plural}".removeprefix("/")) in older:
+            yield OlderResource(**fields, strategy=STRATEGIES[name])
+        else:
+            yield ResourceType(**fields)

@@ -57,7 +57,7 @@ class Computed:
             Entry(
                 paths.key(resource, trees.namespace_of(obj), trees.name_of(obj)),
                 trees.namespace_of(obj),
-                orjson.dumps(obj),
+                orjson.dumps({**obj, "apiVersion": resource.api_version}),
                 0,
                 fields_of,
             )

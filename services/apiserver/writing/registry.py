@@ -75,6 +75,7 @@ class Registry:
     ) -> None:
         self._transactor = transactor
         self._clock = clock
+        self._release = release
         self._preparer = Preparer(clock, ids, release, ip_families, transactor.allocate)
         self._admission = admission or Chain()
 
@@ -109,7 +110,7 @@ class Registry:
         generates = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
         new = tree
         version = trees.ensure(new, "metadata").pop("resourceVersion", None)
-        if entries is None:
+        if entries is None or not self._release.disables("1.37"):
             meta.clear_deletion(new)
         dropped = meta.drop_duplicate_owners(new)
         stages = self._admission.of("create", resource)

@@ -78,7 +78,13 @@ class UnsafeDeletions:
         self._authorize = authorize
 
     async def delete(
-        self, served: ResourceType, namespace: str, name: str, user: Requester | None
+        self,
+        served: ResourceType,
+        namespace: str,
+        name: str,
+        user: Requester | None,
+        *,
+        dry_run: bool,
     ) -> Json:
         """Delete an object and return a Status. Raises Forbidden, Invalid if it is readable."""
         resource = served.resource
@@ -92,11 +98,14 @@ class UnsafeDeletions:
         await self._caches.fresh()  # the CRD's versions must be current, too
         if await self._is_readable(served, item):
             raise deletion.not_unreadable()
+        status = deletion.success(resource, {"metadata": {"name": name}})
+        if dry_run:
+            return status
         response = await self._etcd.commit(Transaction(guards={key: item.revision}, deletes=[key]))
         if not isinstance(response, Committed):
             raise errors.conflict(resource, name, "the object was modified during its deletion")
         log.warning("unreadable object deleted", key=key, user=user.name if user else "")
-        return deletion.success(resource, {"metadata": {"name": name}})
+        return status
 
     async def _is_readable(self, served: ResourceType, item: KeyValue) -> bool:
         try:

@@ -168,6 +168,16 @@ async def test_unsafe_deletion_needs_its_own_verb(kube: ApiServerProcess) -> Non
     ]
 
 
+def test_1_37_allows_a_dry_run_of_an_unsafe_deletion(server: ApiServerProcess) -> None:
+    server.flags = ("--emulated-version=1.37",)
+    restart(server)
+    path, key = config_maps(server, "dry"), b"/registry/configmaps/dry/a"
+    put(server, {key: b"?"})
+    assert server.request("DELETE", f"{path}/a?dryRun=All", UNSAFE)[0] == 200
+    assert server.request("DELETE", f"{path}/a", {**UNSAFE, "dryRun": ["All"]})[0] == 200
+    assert list(stored_values(server, key)) == [key]
+
+
 @pytest.mark.parametrize("damage", ["garbage", "wrong types"])
 def test_server_starts_with_every_object_corrupt(server: ApiServerProcess, damage: str) -> None:
     server.flags = ("--enable-priority-and-fairness=true",)

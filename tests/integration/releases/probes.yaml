@@ -239,7 +239,7 @@ probes:
     update: {spec: {resources: {requests: {storage: 2Mi}}}}
   data source in another namespace:
     kind: v1/persistentvolumeclaims
-    since: 36
+    since: 37
     shows: spec/dataSourceRef
     create: {spec: {dataSourceRef: {kind: PersistentVolumeClaim, name: a, namespace: b}}}
   recycled PV:
@@ -282,3 +282,85 @@ probes:
     <<: *crd
     since: 34
     create: {spec: {versions: [{<<: *version, schema: {openAPIV3Schema: {type: object, properties: {a: {type: string, format: a}}}}}]}}
+  set of objects in a CRD:
+    <<: *crd
+    since: 37
+    create:
+      spec:
+        versions:
+          - <<: *version
+            schema:
+              openAPIV3Schema:
+                type: object
+                properties:
+                  a: {type: array, x-kubernetes-list-type: set, items: {type: object, x-kubernetes-map-type: atomic}}
+  cost of a rule on the name:
+    <<: *crd
+    since: 37
+    create:
+      spec:
+        versions:
+          - <<: *version
+            schema:
+              openAPIV3Schema:
+                type: object
+                x-kubernetes-validations: [{rule: "self.metadata.name.contains(self.metadata.generateName)"}]
+  HPA with no replicas:
+    kind: autoscaling/v2/horizontalpodautoscalers
+    since: 37
+    create:
+      spec:
+        minReplicas: 0
+        metrics: [{type: External, external: {metric: {name: a}, target: {type: Value, value: 1}}}]
+  HPA generation: {kind: autoscaling/v1/horizontalpodautoscalers, since: 37, shows: metadata/generation}
+  pod-level limits from the containers:
+    <<: *pod
+    since: 37
+    create: {spec: {resources: {requests: {cpu: 2}}, containers: [{<<: [*main, *small]}]}}
+    shows: spec/resources
+  image volume without a reference in a template:
+    kind: apps/v1/deployments
+    since: 37
+    create:
+      spec:
+        template:
+          spec:
+            volumes: [{name: a, image: {}}]
+            containers: [{<<: *main, volumeMounts: [{name: a, mountPath: /a}]}]
+  signer of a projection in a template:
+    kind: apps/v1/deployments
+    since: 37
+    create:
+      spec:
+        template:
+          spec:
+            containers: [{<<: *main, volumeMounts: [{name: a, mountPath: /a}]}]
+            volumes:
+              - name: a
+                projected:
+                  sources:
+                    - clusterTrustBundle: {signerName: a, path: a}
+                    - clusterTrustBundle: {name: "a/b", path: b}
+                    - podCertificate: {signerName: a, keyType: ED25519, keyPath: c, maxExpirationSeconds: 9999999}
+  sysctl of 1.37:
+    <<: *pod
+    since: 37
+    namespace: baseline
+    create: {spec: {securityContext: {sysctls: [{name: net.ipv4.tcp_notsent_lowat, value: "1"}]}}}
+  capacity in steps of zero:
+    kind: resource.k8s.io/v1/resourceslices
+    since: 37
+    create:
+      spec:
+        devices:
+          - name: a
+            allowMultipleAllocations: true
+            capacity: {a: {value: 4, requestPolicy: {default: 1, validRange: {min: 1, step: 0}}}}
+  claim status that an update omits:
+    <<: *pod
+    since: 37
+    create: {spec: {resourceClaims: [{name: a, resourceClaimTemplateName: a}]}}
+    status: {resourceClaimStatuses: [{name: a, resourceClaimName: a}]}
+    update: {status: {resourceClaimStatuses: null}}
+    subresource: status
+    shows: status/resourceClaimStatuses

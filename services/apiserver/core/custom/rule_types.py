@@ -92,6 +92,19 @@ def properties_of(schema: Json, *, is_resource: bool) -> Json:
     return properties if declares_identity else {**properties, **_IDENTITY}
 
 
+def with_name_limits(schema: Json) -> Json:
+    """Return a resource's schema with the longest valid name, unless it declares its identity."""
+    own = schema.get("properties") or {}
+    if (properties := properties_of(schema, is_resource=True)) is own:
+        return schema
+    metadata = {**properties["metadata"], **own.get("metadata", {})}
+    fields = {**properties["metadata"]["properties"], **(metadata.get("properties") or {})}
+    for key, most in (("name", 253), ("generateName", 252)):
+        fields[key] = {**fields[key], "maxLength": min(most, fields[key].get("maxLength", most))}
+    bounded = {**metadata, "properties": fields}
+    return {**schema, "properties": {**properties, **own, "metadata": bounded}}
+
+
 def is_resource(schema: Json) -> bool:
     """Return whether the schema is an embedded resource."""
     return bool(schema.get("x-kubernetes-embedded-resource"))

@@ -74,7 +74,7 @@ class _SchemaContext:
     no_defaults_reason: str = ""
 
 
-def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
+def schema(field: str, tree: Json, *, has_status: bool, bounds_names: bool = False) -> Causes:
     """Validate the schema of a CRD version.
 
     `has_status`: the status subresource is enabled, and its schema is extracted from this one.
@@ -103,9 +103,11 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
     errors += _check_node(field, tree, _SchemaContext(is_root=True))
     yield from errors
     if not errors and has_rules(tree):
-        from . import rule_definitions  # lazy: imports all of CEL, which few CRDs need
+        from . import rule_definitions, rule_types  # lazy: imports all of CEL, which few CRDs need
 
-        yield from rule_definitions.check(field, tree)
+        yield from rule_definitions.check(
+            field, rule_types.with_name_limits(tree) if bounds_names else tree
+        )
 
 
 def names_dialect(tree: Json) -> bool:

@@ -11,6 +11,7 @@ from typing import Any, Final
 from pybernetes.machinery import conditions, names, timestamps
 from pybernetes.machinery.resource import Json
 
+from .. import columns as cols
 from .. import trees
 from ..custom import approval, crd_finalizer, naming, schema_rules
 from ..custom.definition import FINALIZER
@@ -47,6 +48,11 @@ _MISSING: Final = (
 )
 
 
+def _served_versions(obj: Json) -> str:
+    served = (each for each in trees.items(obj, "spec.versions") if each.get("served"))
+    return ",".join(sorted(v["name"] + ("(storage)" if v.get("storage") else "") for v in served))
+
+
 class CustomResourceDefinitions(Strategy):
     """apiextensions.k8s.io/v1 CustomResourceDefinition."""
 
@@ -55,6 +61,29 @@ class CustomResourceDefinitions(Strategy):
     has_generation = True
     needs_resource_version = True
     allows_unqualified_finalizers = True
+    bounds_names = True
+    """The cost of CEL rules is estimated with the longest valid `metadata.name`."""
+    columns = (
+        cols.NAME,
+        cols.at("Scope", "spec.scope"),
+        cols.computed("Versions", _served_versions, "Served versions."),
+        cols.CREATED_AT,
+        cols.at("Group", "spec.group", wide=True),
+        cols.at("Kind", "spec.names.kind", wide=True),
+        cols.computed(
+            "ShortNames",
+            lambda obj: ",".join(trees.items(obj, "spec.names.shortNames")),
+            "Short names.",
+            wide=True,
+        ),
+        cols.computed(
+            "Established",
+            lambda obj: conditions.is_true(trees.items(obj, "status.conditions"), "Established"),
+            "Whether the resource is served.",
+            type="boolean",
+            wide=True,
+        ),
+    )
 
     def default(self, obj: Json) -> None:
         """Default `singular` and `listKind` from the kind, and status.storedVersions."""
@@ -124,7 +153,9 @@ class CustomResourceDefinitions(Strategy):
             yield from _deprecation(path, version)
             has_status = trees.at(version, "subresources.status") is not None
             per_version = trees.without(version, *shared)
-            yield from _content(path, per_version, {}, has_status=has_status)
+            yield from _content(
+                path, per_version, {}, has_status=has_status, bounds_names=self.bounds_names
+            )
         if versions and (first := versions[0].get("name")):
             yield from _label("spec.version", first)
         if len({version.get("name") for version in versions}) < len(versions):
@@ -140,7 +171,9 @@ class CustomResourceDefinitions(Strategy):
         has_status = any(
             trees.at(version, "subresources.status") is not None for version in versions
         )
-        yield from _content("spec", shared, _SHARED, has_status=has_status)
+        yield from _content(
+            "spec", shared, _SHARED, has_status=has_status, bounds_names=self.bounds_names
+        )
         yield from _conversion("spec.conversion", trees.members(spec, "conversion"))
         if spec.get("preserveUnknownFields"):
             if (strategy := trees.text(spec, "conversion.strategy")) != "None":
@@ -241,7 +274,12 @@ def _deprecation(path: str, version: Json) -> Causes:
 
 
 def _content(
-    path: str, version_spec: Json, field_names: Mapping[str, str], *, has_status: bool
+    path: str,
+    version_spec: Json,
+    field_names: Mapping[str, str],
+    *,
+    has_status: bool,
+    bounds_names: bool,
 ) -> Causes:
     """Validate the schema, scale, columns and selectable fields of one version or of all.
 
@@ -250,7 +288,9 @@ def _content(
     schema = trees.at(version_spec, "schema.openAPIV3Schema")
     if schema is not None:
         item_path = f"{path}.{field_names.get('schema', 'schema')}.openAPIV3Schema"
-        yield from schema_rules.schema(item_path, schema, has_status=has_status)
+        yield from schema_rules.schema(
+            item_path, schema, has_status=has_status, bounds_names=bounds_names
+        )
     scale = trees.at(version_spec, "subresources.scale")
     if scale is not None:
         yield from _scale(f"{path}.subresources.scale", scale)

@@ -1,6 +1,6 @@
-"""metrics.k8s.io/v1beta1 NodeMetrics and PodMetrics: CPU and memory usage.
+"""metrics.k8s.io NodeMetrics and PodMetrics: CPU and memory usage.
 
-Source: Kubernetes staging/src/k8s.io/metrics/pkg/apis/metrics/v1beta1.
+Source: Kubernetes staging/src/k8s.io/metrics/pkg/apis/metrics.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,6 @@ from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 
-VERSION: Final = "metrics.k8s.io/v1beta1"
 _NANOS: Final = 1_000_000_000
 
 
@@ -34,7 +33,7 @@ class Window(NamedTuple):
 
 
 class NodeMetrics(Strategy):
-    """metrics.k8s.io/v1beta1 NodeMetrics."""
+    """metrics.k8s.io NodeMetrics."""
 
     columns = (
         cols.NAME,
@@ -45,7 +44,7 @@ class NodeMetrics(Strategy):
 
 
 class PodMetrics(Strategy):
-    """metrics.k8s.io/v1beta1 PodMetrics."""
+    """metrics.k8s.io PodMetrics."""
 
     columns = (
         cols.NAME,
@@ -79,7 +78,6 @@ def _object(kind: str, obj: Json, window: Window) -> Json:
     }
     return {
         "kind": kind,
-        "apiVersion": VERSION,
         "metadata": {**metadata, "creationTimestamp": now},
         "timestamp": now,
         "window": durations.format(round(window.length_s * _NANOS)),

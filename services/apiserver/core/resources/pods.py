@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
-from pybernetes.machinery import conditions, errors, timestamps, well_known
+from pybernetes.machinery import conditions, errors, names, timestamps, well_known
 from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
 
@@ -35,6 +35,11 @@ PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 
 _BINDING = replace(PODS, plural="pods/binding")
 _QOS_RESOURCES = ("cpu", "memory")
+_CLAIM_STATUSES = (
+    "resourceClaimStatuses",
+    "extendedResourceClaimStatus",
+    "nodeAllocatableResourceClaimStatuses",
+)
 _GATED = {
     "type": "PodScheduled",
     "status": "False",
@@ -84,8 +89,6 @@ class Pods(Strategy):
                 for port in trees.items(container, "ports"):
                     if not port.get("hostPort") and port.get("containerPort"):
                         port["hostPort"] = port["containerPort"]
-        if "resources" in spec:
-            spec["resources"] = pod_resources(spec)
         if status := obj.get("status"):
             _sync_ips(status)
 
@@ -95,11 +98,22 @@ class Pods(Strategy):
         elif status := new.get("status"):
             _sync_ips(status)
 
+    def default_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
+        """Default the pod-level resources of a new or resized pod, after mutating admission.
+
+        `before` is the stored spec, whose resources an update keeps if it has none.
+        """
+        if "resources" not in spec:
+            keep(spec, before, "resources")
+        if "resources" in spec and (not before or ctx.subresource == "resize"):
+            spec["resources"] = pod_resources(spec, derives_limits=True)
+
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Pending and compute the QoS class."""
         trees.ensure(obj, "metadata")["generation"] = 1
         spec = trees.ensure(obj, "spec")
         _drop_gated_sources(spec, {}, ctx.release)
+        self.default_pod_level(spec, {}, ctx)
         # As in Kubernetes, a class that the client sends is kept.
         qos = trees.text(obj, "status.qosClass") or qos_class(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos}
@@ -116,20 +130,24 @@ class Pods(Strategy):
         """Reset the fields that this endpoint may not change, and reapply admission's defaults."""
         if ctx.subresource == "resize":
             keep_all_but_resources(new, old, ctx.release)
+            self.default_pod_level(new["spec"], trees.members(old, "spec"), ctx)
             _check_pod_level_resize(new, ctx.release)
         elif ctx.subresource == "ephemeralcontainers":
             keep_all_but_ephemeral(new, old)
         elif not ctx.subresource:
             spec, before = trees.ensure(new, "spec"), trees.members(old, "spec")
             _keep_priority(spec, before)
-            _keep_missing_defaults(spec, before)
+            self.default_pod_level(spec, before, ctx)
             _drop_gated_sources(spec, before, ctx.release)
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource == "status":
             status = new["status"]
             if old_class := trees.text(old, "status.qosClass"):
                 status.setdefault("qosClass", old_class)
-            _keep_observed(status, trees.members(old, "status"))
+            _keep_observed(status, stored := trees.members(old, "status"))
+            for key in () if ctx.release.disables("1.37") else _CLAIM_STATUSES:
+                if key not in status:  # an old client may not know it
+                    keep(status, stored, key)
             _sync_ips(status)
 
     def validate_metadata(self, obj: Json) -> Causes:
@@ -192,13 +210,17 @@ class Pods(Strategy):
         return grace_s if grace_s >= 0 else 1
 
 
-def check_binding(binding: Json) -> None:
-    """Raise Invalid unless a v1 Binding names a node."""
+def check_binding(binding: Json, release: Release = DEFAULT) -> None:
+    """Raise Invalid unless a v1 Binding names a node, and has metadata that a pod may have."""
     kind, causes = trees.text(binding, "target.kind"), []
     if kind not in ("", "Node"):
         causes.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
-    if not trees.text(binding, "target.name"):
+    if not (node := trees.text(binding, "target.name")):
         causes.append(checks.required("target.name"))
+    elif not release.disables("1.37"):
+        causes += checks.named("target.name", node, names.dns1123_subdomain)
+        causes += checks.labels("metadata.labels", trees.labels_of(binding))
+        causes += checks.annotation_keys("metadata.annotations", trees.annotations_of(binding))
     if causes:
         bindings = Resource("", "v1", "Binding", "bindings", namespaced=True)
         raise errors.invalid(bindings, trees.name_of(binding), causes)
@@ -263,12 +285,6 @@ def _check_pod_level_resize(pod: Json, release: Release) -> None:
     if release.disables("InPlacePodLevelResourcesVerticalScaling") and _has_pod_level(pod):
         cause = checks.forbidden(checks.WHOLE, "pods with pod-level resources cannot be resized")
         raise errors.invalid(PODS, trees.name_of(pod), [cause])
-
-
-def _keep_missing_defaults(spec: Json, before: Json) -> None:
-    """Undo the pod-level defaults, so that a pod from an earlier release equals itself."""
-    if "resources" in before and spec.get("resources") == pod_resources(before):
-        spec["resources"] = before["resources"]
 
 
 def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:

@@ -16,6 +16,7 @@ from pybernetes.primitives.memo import memoized
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
+from .security import CONTAINER_LISTS
 
 HUGEPAGES = "hugepages-"
 COUNTED = frozenset(
@@ -46,8 +47,11 @@ def validate_resources(resources: Any, field: str, claims: Collection[str]) -> C
             yield from _validate_claims(resources, f"{field}.claims", claims)
 
 
-def pod_resources(spec: Json) -> Any:
-    """Return the pod-level resources with their defaults."""
+def pod_resources(spec: Json, *, derives_limits: bool = False) -> Any:
+    """Return the pod-level resources with their defaults.
+
+    `derives_limits`: requests alone get defaults too, and a limit that all containers have.
+    """
     resources = spec.get("resources")
     if not resources:
         return resources
@@ -55,14 +59,19 @@ def pod_resources(spec: Json) -> Any:
     totals = _totals(spec, "limits") if limits or requests else {}
     huge = {name: totals[name] for name in totals.keys() - requests.keys() if _is_hugepages(name)}
     limits = huge | limits
-    if not limits:
+    if not limits and not (derives_limits and requests):
         return resources
     defaults = {
         name: limit for name, limit in limits.items() if name in _COMPUTE or _is_hugepages(name)
     }
     defaults |= {name: sum_ for name, sum_ in _totals(spec, "requests").items() if name in _COMPUTE}
     requests = defaults | requests
-    return {**resources, "limits": limits, **({"requests": requests} if requests else {})}
+    for name in requests.keys() - limits.keys() if derives_limits else ():
+        members = (each for key in CONTAINER_LISTS for each in trees.items(spec, key))
+        if name in totals and all(name in trees.members(c, "resources.limits") for c in members):
+            limits[name] = max(requests[name], totals[name], key=quantity.parse)
+    amounts = {"limits": limits, "requests": requests}
+    return {**resources, **{kind: each for kind, each in amounts.items() if each}}
 
 
 def _totals(spec: Json, kind: str) -> dict[str, str]:

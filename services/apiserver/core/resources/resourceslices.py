@@ -41,7 +41,7 @@ class ResourceSlices(Strategy):
     has_generation = True
     counts_dropped_fields = True
     field_paths: ClassVar[Mapping[str, str]] = {
-        path: path for path in ("metadata.name", "spec.driver", "spec.nodeName")
+        path: path for path in ("metadata.name", "spec.driver", "spec.nodeName", "spec.pool.name")
     }
     columns = (
         cols.NAME,

@@ -13,10 +13,17 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..rules import checks
+from ..rules.certificate_rules import (
+    bundle_name,
+    is_kubernetes_signer,
+    signer_name,
+    user_annotations,
+)
 from ..rules.checks import Causes
 from . import account_volumes
 from . import volume_sources as sources
 from .environment import validate_field_reference, validate_resource_reference
+from .pod_certificates import KUBERNETES_LIFETIME_S_MAX, LIFETIME_S_MAX
 from .volumeclaims import validate_claim_spec
 
 KINDS: Final = (
@@ -58,7 +65,33 @@ def validate_volumes(
             causes += source_causes
         else:
             valid[name] = volume
+            causes += _validate_references(volume, path)
     return valid, causes
+
+
+def _validate_references(volume: Json, field: str) -> Causes:
+    """Validate the names of a volume's image, signers and bundles.
+
+    Releases before 1.37 ignore these errors, so they must not make the volume's mounts invalid.
+    """
+    if "image" in volume and not trees.text(volume, "image.reference"):
+        yield checks.required(f"{field}.image.reference")
+    for path, source in trees.indexed(volume, "projected.sources", f"{field}."):
+        if name := trees.text(source, "clusterTrustBundle.name"):
+            for message in bundle_name(name.rpartition(":")[0].replace(":", "/"))(name):
+                text = f"not a valid clustertrustbundlename: {message}"
+                yield checks.invalid(f"{path}.clusterTrustBundle.name", name, text)
+        if signer := trees.text(source, "clusterTrustBundle.signerName"):
+            yield from signer_name(f"{path}.clusterTrustBundle.signerName", signer)
+        if (part := source.get("podCertificate")) is not None:
+            at, signer = f"{path}.podCertificate", part.get("signerName") or ""
+            yield from signer_name(f"{at}.signerName", signer)
+            annotations = trees.members(part, "userAnnotations")
+            yield from user_annotations(f"{at}.userAnnotations", annotations)
+            most = KUBERNETES_LIFETIME_S_MAX if is_kubernetes_signer(signer) else LIFETIME_S_MAX
+            if (seconds := trees.count(part, "maxExpirationSeconds")) > most:
+                text = f"if provided, maxExpirationSeconds must be <= {most}"
+                yield checks.invalid(f"{at}.maxExpirationSeconds", seconds, text)
 
 
 def validate_ephemeral_pvc_names(pod: Json) -> Causes:

@@ -118,7 +118,12 @@ def _range(field: str, allowed: Json, default: str, total: str) -> Causes:
     for key, smaller, larger, text, detail in rules:
         if quantity.parse(smaller) > quantity.parse(larger):
             yield checks.invalid(f"{field}.{key}", text, detail)
-    if step is not None:
+    if step is not None and quantity.parse(step) <= 0:
+        yield checks.invalid(f"{field}.step", step, "must be greater than zero")
+    elif step is not None:
+        for key, text in {"default": default, **bounds}.items():
+            if quantity.parse(text) < 0:
+                yield checks.invalid(f"{field}.{key}", text, "must be greater than or equal to 0")
         yield from _steps(
             f"{field}.step", minimum, step, [default, *filter(None, [maximum])], total
         )
@@ -131,6 +136,6 @@ def _steps(field: str, minimum: str, step: str, values: list[str], total: str) -
         yield checks.invalid(field, step, f"one step {text} is larger than capacity value: {total}")
     for each in values:
         added = quantity.value(each) - quantity.value(minimum)
-        if quantity.value(step) and added % quantity.value(step):
+        if added % quantity.value(step):
             detail = f"value is not a multiple of a given step ({step}) from ({minimum})"
             yield checks.invalid(field, each, detail)

@@ -77,6 +77,8 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     if rule is None:
         return []
     after, before = trees.members(new, "spec"), trees.members(old, "spec")
+    if rule is _crd:
+        return sorted({*_crd(new)} - {*_crd(old)})
     if key == ("apps", "daemonsets") and after.get("template") == before.get("template"):
         rule = rollbacks.warnings
     if rule is _csi_driver and after.get("tokenRequests") == before.get("tokenRequests"):
@@ -348,16 +350,22 @@ def _crd(obj: Json) -> Warnings:
     versions = trees.items(obj, "spec.versions")
     schemas = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
     unknown: set[str] = set()
+    sets: set[str] = set()
     while schemas:
         schema = schemas.pop()
         if not isinstance(schema, dict):
             continue
         if schema.get("type") == "string" and schema.get("format") and not formats.of(schema):
             unknown.add(schema["format"])
+        if schema.get("x-kubernetes-list-type") == "set":
+            sets.add(trees.text(schema, "items.type"))
         schemas += trees.members(schema, "properties").values()
         schemas += [schema.get("items"), schema.get("additionalProperties")]
     for name in sorted(unknown):
         yield f'unrecognized format "{name}"'
+    for name in sorted(sets & {"array", "object"}):
+        subject = f'x-kubernetes-list-type: set for items of type "{name}"'
+        yield f"{subject} is not supported by server-side apply or CEL validation rules"
 
 
 _TEMPLATE: Final = _template_at("spec.template")
@@ -400,7 +408,6 @@ _ON_CREATION: Final = (
     ("", "resourcequotas"),
     ("", "pods"),
     ("", "serviceaccounts"),
-    ("apiextensions.k8s.io", "customresourcedefinitions"),
     ("networking.k8s.io", "ingresses"),
 )
 """Kinds that only get warnings on create."""

@@ -33,9 +33,7 @@ _NAMESPACES = ("", "namespaces")
 _JOBS = ("batch", "jobs")
 _ORPHANING = (_JOBS, ("", "replicationcontrollers"))
 """Resources that orphan their pods by default, as their v1 APIs always have."""
-_NOT_WITH_UNSAFE = (
-    *("dryRun", "propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"),
-)
+_NOT_WITH_UNSAFE = ("propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions")
 _RETURNED = frozenset(
     {"persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates", "resourcequotas"}
     | {"namespaces", "serviceaccounts", "services"}
@@ -204,7 +202,7 @@ def warnings(options: Json, resource: Resource) -> list[str]:
     ]
 
 
-def is_unsafe(options: Json, *, dry_run: bool, is_collection: bool = False) -> bool:
+def is_unsafe(options: Json, *, refuse_dry_run: bool = False, is_collection: bool = False) -> bool:
     """Return whether the options request the unsafe deletion of an unreadable object.
 
     Raises Invalid.
@@ -213,8 +211,10 @@ def is_unsafe(options: Json, *, dry_run: bool, is_collection: bool = False) -> b
         return False
     if is_collection:
         raise _invalid_option("is not allowed with DELETECOLLECTION, try again after removing it")
+    if refuse_dry_run:
+        raise _invalid_option("cannot be set together with .dryRun")
     for name in _NOT_WITH_UNSAFE:
-        if options.get(name) not in (None, []) or (dry_run and name == "dryRun"):
+        if options.get(name) not in (None, []):
             raise _invalid_option(f"cannot be set together with .{name}")
     return True
 

@@ -1,6 +1,3 @@
-import subprocess
-import sys
-
 import pytest
 
 from pybernetes.machinery import release_table, releases
@@ -13,11 +10,26 @@ def test_the_patch_number_makes_no_difference(text):
 
 
 @pytest.mark.parametrize(
-    "text", ["1.30", "1.37", "2.33", "1.33.", "latest", "1.3", "1.٣٣", "1.33\n"]
+    "text", ["1.30", "1.38", "2.33", "1.33.", "newest", "1.3", "1.٣٣", "1.33\n"]
 )
 def test_an_unsupported_version_names_the_range(text):
-    with pytest.raises(ValueError, match=r"is not supported; choose one of 1\.31 to 1\.36"):
+    with pytest.raises(ValueError, match=r"is not supported; choose one of 1\.31 to 1\.37"):
         releases.parse(text)
+
+
+def test_the_default_stays_behind_the_latest():
+    assert (releases.parse(""), releases.parse("latest")) == (Release(36), Release(LATEST))
+
+
+def test_a_gate_is_off_without_those_that_it_needs():
+    release = releases.parse("1.37", ["ClusterTrustBundle=false"])
+    assert release.disables("ClusterTrustBundleProjection")
+    assert not Release(37).disables("ClusterTrustBundleProjection")
+
+
+def test_a_misspelt_gate_is_not_taken_for_on():
+    with pytest.raises(KeyError):
+        DEFAULT.disables("HPAScaleToOne")
 
 
 def test_gates_that_are_already_as_requested_change_nothing():
@@ -44,6 +56,9 @@ def test_a_gate_switches_its_resources():
         ("1.36", "ImageVolume=false", "ImageVolume is locked to true in Kubernetes 1.36"),
         ("1.31", "EnvFiles=true", "EnvFiles does not exist in Kubernetes 1.31"),
         ("1.33", "DynamicResourceAllocation=true", "needs an alpha or beta API"),
+        ("1.36", "ClusterTrustBundleProjection=true", "needs an alpha or beta API"),
+        ("1.37", "HostnameOverride=false", "HostnameOverride is locked to true"),
+        ("1.37", "EmptyDirVolumeMode=true", "EmptyDirVolumeMode is not implemented"),
         ("1.36", "NodeSwap=true", "NodeSwap is not implemented"),
         ("1.36", "MemoryQoS=true", "MemoryQoS is not implemented"),
         ("1.31", "SidecarContainers=false", "SidecarContainers cannot be disabled"),
@@ -54,24 +69,17 @@ def test_a_gate_that_cannot_be_honoured_is_named(version, entry, problem):
         releases.parse(version, [entry])
 
 
-def test_raising_the_version_never_removes_a_resource_or_field():
+def test_raising_the_version_removes_no_resource_and_only_the_listed_fields():
+    removed = {*Release(LATEST).without("fields")}
+    assert len(removed) == 2
     for key in ("resources", "fields"):
-        missing = [set(Release(minor).without(key)) for minor in range(OLDEST, LATEST + 1)]
+        missing = [{*Release(minor).without(key)} - removed for minor in range(OLDEST, LATEST + 1)]
         assert all(map(set.issuperset, missing, missing[1:]))
 
 
 def test_every_unimplemented_gate_exists():
     table = release_table.load()
     assert table.unimplemented - {*table.gates, *table.fixed} == set()
-
-
-def test_the_default_release_does_not_read_the_table():
-    program = (
-        "import sys; from pybernetes.machinery import releases; release = releases.parse();"
-        "print(release.serves('', 'pods'), release.warnings(['a']), 'tomllib' in sys.modules)"
-    )
-    output = subprocess.check_output([sys.executable, "-c", program], env={})  # without coverage
-    assert output == b"True ['a'] False\n"
 
 
 def test_no_warning_pattern_starts_with_a_wildcard():

@@ -53,6 +53,11 @@ _SYSCTLS_29: Final = (
     "net.ipv4.tcp_keepalive_probes",
 )
 _SYSCTLS_32: Final = (*_SYSCTLS_29, "net.ipv4.tcp_rmem", "net.ipv4.tcp_wmem")
+_SYSCTLS_37: Final = (
+    *_SYSCTLS_32,
+    "net.ipv4.tcp_slow_start_after_idle",
+    "net.ipv4.tcp_notsent_lowat",
+)
 
 
 def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
@@ -284,6 +289,7 @@ sysctls: Final = partial(_sysctls, _SYSCTLS)
 sysctls_27: Final = partial(_sysctls, _SYSCTLS_27)
 sysctls_29: Final = partial(_sysctls, _SYSCTLS_29)
 sysctls_32: Final = partial(_sysctls, _SYSCTLS_32)
+sysctls_37: Final = partial(_sysctls, _SYSCTLS_37)
 
 
 def windows_host_process(_: Json, spec: Json) -> Finding | None:

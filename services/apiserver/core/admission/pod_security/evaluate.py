@@ -29,6 +29,7 @@ _BASELINE: Final[Mapping[str, Mapping[int, Check]]] = {
         27: baseline.sysctls_27,
         29: baseline.sysctls_29,
         32: baseline.sysctls_32,
+        37: baseline.sysctls_37,
     },
     "windowsHostProcess": {0: baseline.windows_host_process},
 }

@@ -27,7 +27,7 @@ def test_the_tag_of_an_image_chooses_the_version(image: str, version: str) -> No
     assert choose(image=image) == release.Choice(version, "", {}, [])
 
 
-@pytest.mark.parametrize("tag", [":v1.30.13", ":v1.37.0", ":v1.310.0", ":latest", DIGEST, ""])
+@pytest.mark.parametrize("tag", [":v1.30.13", ":v1.38.0", ":v1.310.0", ":latest", DIGEST, ""])
 def test_an_image_without_a_supported_version_is_unmet(tag: str) -> None:
     image = f"kindest/node{tag}"
     assert choose(image=image) == release.Choice("1.35", "", {"--image": image}, [])

@@ -248,7 +248,7 @@ def test_corrupted_protobuf_raises_only_bad_request() -> None:
     type_ = kind("", "Pod")
     random = Random(2)
     outcomes = {"read": 0, "refused": 0}
-    for seed in range(20):
+    for seed in range(40):
         tree = tree_of_type(type_, Random(seed), density=0.4)
         body = wire.wrap("v1", "Pod", wire.encode(type_, tree))
         for _ in range(40):

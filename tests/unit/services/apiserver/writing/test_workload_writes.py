@@ -8,11 +8,10 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.component.ids import SequentialIds
 from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.releases import Release
-from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
 from pybernetes.services.apiserver.core.resources import pods
 from pybernetes.services.apiserver.writing.preparing import Options, Preparer
-from tests.support.writes import CONTAINER, NOW, pod_template
+from tests.support.writes import CONTAINER, NOW, pod_template, served_in
 
 LABELS = {"app": "web"}
 SELECTOR = {"matchLabels": LABELS}
@@ -22,8 +21,7 @@ NAMELESS_SECRET = {"imagePullSecrets": [{}]}
 
 class Writes:
     def __init__(self, kind, minor=36):
-        loaded = scheme.load()
-        self.served = loaded.by_kind(GROUPS.get(kind, "apps"), "v1", kind)
+        self.served = served_in(Release(minor)).by_kind(GROUPS.get(kind, "apps"), "v1", kind)
         self.preparer = Preparer(FakeClock(), SequentialIds(), Release(minor))
 
     def create(self, spec, **metadata):
@@ -148,6 +146,45 @@ def test_default_pod_level_requests_have_a_manager_and_do_not_change_an_older_po
     assert "f:requests" in owned(pod)["f:spec"]["f:resources"]
     del pod["spec"]["resources"]["requests"]
     assert writes.update(pod)["spec"] == pod["spec"]
+
+
+def sized(name, **limits):
+    return {**CONTAINER, "name": name, "resources": {"limits": limits}}
+
+
+@pytest.mark.parametrize(
+    ("containers", "given", "requests", "limits"),
+    [
+        (
+            [sized("a", cpu="500m", memory="1Gi")],
+            {"cpu": "1"},
+            *[{"cpu": "1", "memory": "1Gi"}] * 2,
+        ),
+        ([sized("a", cpu="2"), sized("b", cpu="1")], {"cpu": "4"}, {"cpu": "4"}, {"cpu": "4"}),
+        ([sized("a", cpu="2"), sized("b")], {"memory": "1Gi"}, {"cpu": "2", "memory": "1Gi"}, None),
+    ],
+)
+def test_1_37_derives_pod_level_limits_that_every_container_has(
+    containers, given, requests, limits
+):
+    pod = Writes("Pod", 37).create({"containers": containers, "resources": {"requests": given}})
+    resources = pod["spec"]["resources"]
+    assert (resources["requests"], resources.get("limits")) == (requests, limits)
+    assert owned(pod)["f:spec"]["f:resources"].keys() == {".", "f:requests"}
+
+
+@pytest.mark.parametrize("subresource", ["", "resize"])
+def test_1_37_keeps_pod_level_resources_that_an_update_omits(subresource):
+    writes = Writes("Pod", 37)
+    pod = writes.create({"containers": [CONTAINER], "resources": {"limits": {"cpu": "2"}}})
+    spec = {key: value for key, value in pod["spec"].items() if key != "resources"}
+    assert writes.update(pod, subresource, spec=spec)["spec"] == pod["spec"]
+
+
+def test_1_37_does_not_change_a_pod_of_1_36():
+    spec = {"containers": [sized("a", cpu="1")], "resources": {"requests": {"cpu": "1"}}}
+    pod = Writes("Pod").create(spec)
+    assert Writes("Pod", 37).update(pod)["spec"] == pod["spec"]
 
 
 def test_1_34_refuses_any_resize_of_a_pod_with_pod_level_resources():

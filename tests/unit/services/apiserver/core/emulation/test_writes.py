@@ -9,6 +9,7 @@ from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
 from pybernetes.services.apiserver.core.emulation.edits import EDITS
 from pybernetes.services.apiserver.core.emulation.rules import RULES, UPDATE_RULES
+from pybernetes.services.apiserver.core.emulation.strategies import STRATEGIES
 from pybernetes.services.apiserver.core.emulation.writes import Emulation
 from tests.support.random_trees import tree_of
 
@@ -25,6 +26,8 @@ def test_the_table_names_only_what_exists():
     entries = listed("fields", "drops", "drops35", "required", "optional", "values")
     assert {entry.partition("=")[0] for entry in entries} - fields == set()
     assert (listed("edits"), listed("rules")) == ({*EDITS}, {*RULES, *UPDATE_RULES})
+    assert listed("strategies") == {*STRATEGIES}
+    assert listed("needs") <= {*TABLE.gates}
     keys = {key for feature in FEATURES for key in feature.lists}
     header = release_table.PATH.read_text().partition("\n\n")[0]
     assert {key for key in keys if f" {key}" not in header} == set()
@@ -40,7 +43,7 @@ def test_device_tolerations_are_dropped_from_1_35_on_while_their_gate_is_off(min
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("minor", range(OLDEST, LATEST))
+@pytest.mark.parametrize("minor", range(OLDEST, LATEST + 1))
 def test_any_object_is_checked_and_loses_only_what_the_stored_one_does_not_use(minor):
     release, random = Release(minor), Random(minor)
     older = scheme.without(frozenset(release.without("fields")))

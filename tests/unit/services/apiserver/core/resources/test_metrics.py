@@ -20,7 +20,6 @@ def test_pod_metrics_list_containers_and_the_row_sums_them() -> None:
     metrics = of_pod(pod, WINDOW, usage)
     assert metrics == {
         "kind": "PodMetrics",
-        "apiVersion": "metrics.k8s.io/v1beta1",
         "metadata": {
             "name": "web",
             "namespace": "default",

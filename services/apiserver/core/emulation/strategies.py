@@ -1,0 +1,54 @@
+"""The `strategies` of the release table: resources as they were before a release or a gate."""
+
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from pybernetes.machinery.resource import Json
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.schema.scheme import ResourceType
+
+from .. import trees
+from ..resource import Context, Strategy
+from ..resources import apiextensions, pods, resourceslices
+from ..resources.requirements import pod_resources
+
+
+class _Crds(apiextensions.CustomResourceDefinitions):
+    columns = Strategy.columns
+    bounds_names = False
+
+
+class _Pods(pods.Pods):
+    """Pod-level resources get their defaults on every write, and before mutating admission."""
+
+    def default(self, obj: Json) -> None:
+        super().default(obj)
+        if "resources" in (spec := obj["spec"]):
+            spec["resources"] = pod_resources(spec)
+
+    def default_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
+        """Undo the defaults, so that a pod that was stored without them equals itself."""
+        is_same = "resources" in before and spec.get("resources") == pod_resources(before)
+        if is_same and not ctx.subresource:
+            spec["resources"] = before["resources"]
+
+
+class _ResourceSlices(resourceslices.ResourceSlices):
+    field_paths: ClassVar[Mapping[str, str]] = trees.without(
+        resourceslices.ResourceSlices.field_paths, "spec.pool.name"
+    )
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class OlderResource(ResourceType):
+    """A built-in resource that does not have its latest strategy."""
+
+    strategy: Strategy
+
+
+STRATEGIES: Final[Mapping[str, Strategy]] = {
+    "apiextensions.k8s.io/customresourcedefinitions": _Crds(),
+    "pods": _Pods(),
+    "resource.k8s.io/resourceslices": _ResourceSlices(),
+}
+"""Each strategy, by its resource."""
