@@ -74,7 +74,8 @@ async def start(
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     recorder = EventRecorder(client, component="kubelet", clock=clock, ids=ids, host=name)
-    informers, freezer = Informers(client, tasks, managed_fields=False), _thawed(runtime, config)
+    informers = Informers(client, tasks, managed_fields=False, release=config.release)
+    freezer = _thawed(runtime, config)
     pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
     services, local = informers.of(Service), LocalVolumes(client, informers, config, freezer)
     addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
@@ -96,6 +97,7 @@ async def start(
     actions = _with_simulator(actions, client, informers, pods)
     manager = PodManager(pods, actions, client, clock, tasks, extension)
     sources.on_change = volumes.on_change = devices.on_change = manager.on_dependency_change
+    _project_certificates(actions, client, informers, manager.on_dependency_change)
     plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
     await runtime.start(manager.on_change)
     annotations = {**credentials.annotations(), **await enforce_size(groups, runtime)}
@@ -161,6 +163,25 @@ def _with_simulator(
     kind = InstantProber if config.skip_probe_delays else NoProber
     prober = kind(runtime, config.release, actions.prober.freezer)
     return replace(actions, prober=prober, simulator=simulator)
+
+
+def _project_certificates(
+    actions: PodActions,
+    client: ObjectsClient,
+    informers: Informers,
+    on_change: Callable[[str], None],
+) -> None:
+    config, references = actions.config, actions.references
+    if not config.release.disables("ClusterTrustBundleProjection"):
+        from .volumes.trust_bundles import TrustBundles
+
+        references.trust_bundles = TrustBundles(informers, on_change)
+    if not config.release.disables("PodCertificateRequest"):
+        from .volumes.pod_certificates import PodCertificates
+
+        references.certificates = PodCertificates(
+            client, informers, actions.recorder, SystemClock(), config.node_name, on_change
+        )
 
 
 def _connect(

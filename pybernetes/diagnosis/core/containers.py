@@ -208,6 +208,8 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         return Cause("ImagePullBackOff", summary, (ref,), evidence, step, due=due)
     if missing := missing_configuration(pod, message) or needs_root(inquiry, pod, message):
         return missing
+    if reason == "ContainerCreating" and message.endswith("credential bundle is not issued yet"):
+        return _waits_for_signer(inquiry, pod, message)
     if reason == "ContainerCreating":
         step = f"Check the volume and its source: {kubectl('describe', ref)}"
         summary = f"{inquiry.subject(pod)} cannot mount a volume."
@@ -216,6 +218,22 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
     if _NO_IMAGES.search(message):
         step = f"Run pods on their images: {host_restrictions.USE_FULL}"
     return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
+
+
+def _waits_for_signer(inquiry: Inquiry, pod: Pod, message: str) -> Cause:
+    signers = {
+        source.pod_certificate.signer_name
+        for volume in pod.spec.volumes
+        if volume.projected and f'"{volume.name}"' in message
+        for source in volume.projected.sources
+        if source.pod_certificate
+    }
+    names = " or ".join(sorted(signers))
+    summary = f"{inquiry.subject(pod)} waits for a certificate from the signer {names}."
+    listing = command(pod.metadata.namespace, ("get", "podcertificaterequests"))
+    step = f"Check that the signer is running, and which request is pending: {listing}"
+    due = created(pod) + APPLY_GRACE
+    return Cause("FailedMount", summary, (Ref.of(pod),), [message], step, due=due)
 
 
 def _start_advice(run: Run, reason: str, message: str) -> str:

@@ -16,6 +16,8 @@ from ..core.node.report import Machine, capacity_of, memory_of
 from ..core.node.settings import Settings
 
 HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
+UID_MAP: Final = "/proc/self/uid_map"
+HOST_UID_MAP: Final = ["0", "0", "4294967295"]
 
 
 def measure(config: Config) -> Machine:
@@ -37,6 +39,7 @@ def measure(config: Config) -> Machine:
         system_uuid=read_if_present("/sys/class/dmi/id/product_uuid") or machine_id,
         boot_id=boot_id(),
         architecture=platform.machine(),
+        is_in_user_namespace=read_if_present(UID_MAP).split() not in ([], HOST_UID_MAP),
         huge_pages={
             int(each.name.removeprefix("hugepages-").removesuffix("kB")): int(
                 read_if_present(f"{each}/nr_hugepages") or 0

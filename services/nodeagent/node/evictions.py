@@ -58,7 +58,8 @@ class Evictions:
         recorder: EventRecorder,
         clock: Clock,
     ) -> None:
-        self._node = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
+        self.node_ref = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
+        self._release = config.release
         self._is_fake = config.runtime == "fake"
         self._settings = settings
         self._thresholds = settings.thresholds()
@@ -85,6 +86,7 @@ class Evictions:
             pressures=self.pressures,
             sysctls=self._settings.allowed_unsafe_sysctls,
             supports_strict_groups=supports_strict_groups,
+            release=self._release,
         )
 
     @property
@@ -162,7 +164,7 @@ class Evictions:
             return ()
         resource = eviction.RESOURCES.get(due[0].signal, eviction.STORAGE)
         text = f"Attempting to reclaim {resource}"
-        self._recorder.event(self._node, "Warning", "EvictionThresholdMet", text)
+        self._recorder.event(self.node_ref, "Warning", "EvictionThresholdMet", text)
         if resource in (eviction.STORAGE, eviction.INODES):
             await self._remove_dead_containers()
             is_image_disk = any(each.signal.startswith("imagefs") for each in due)

@@ -134,7 +134,7 @@ class Heartbeat:
         self._images = _ImageCache()
         self._underlay: dict[str, str] = {}
         self.node_ref = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
-        """The involved object of events; kubectl expects a node's name in place of its UID."""
+        """The involved object of events; before 1.37, its UID is the node's name."""
         self._port = int(config.listen.rpartition(":")[2])
         cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=self._port)
         relayed = ",".join(each.job for each in metrics_targets.parse(config.metrics_targets))
@@ -204,6 +204,9 @@ class Heartbeat:
             self.on_node(node := check.node)
         else:
             check, node = None, await self._ensure_node()
+            if not self._config.release.disables("1.37"):
+                meta = ObjectMeta(name=node.metadata.name, uid=node.metadata.uid)
+                self.node_ref = self._evictions.node_ref = Node(metadata=meta)
             # The status needs files and the runtime. Without the Lease, all pods would be evicted.
             with contained("node status", passing=(ApiError, *BUGS)):
                 await self._update_status(node)
@@ -245,7 +248,9 @@ class Heartbeat:
 
     async def _status(self, machine: Machine, node: Node) -> Json:
         config, runtime = self._config, self._runtime
-        resources = report.with_devices(report.capacity_of(machine, self._settings), self.devices())
+        resources = report.with_devices(
+            report.capacity_of(machine, self._settings, config.release), self.devices()
+        )
         status = report.status(
             machine,
             report.with_extended(resources, node),
@@ -254,7 +259,7 @@ class Heartbeat:
             external_ip=config.external_ip,
             port=self._port,
             runtime_version=f"{runtime.name}://{runtime.version}",
-            version=config.release.git_version,
+            release=config.release,
         )
         if config.cloud_provider:
             del status["addresses"]

@@ -20,4 +20,5 @@ def template(config: Config, like: Node, name: str) -> Json:
         annotations={},
     ).tree()
     size = {key: value for key, value in like.status.allocatable.items() if "/" not in key}
-    return {**tree, "status": {"allocatable": size}}
+    features = like.status.declared_features
+    return {**tree, "status": {"allocatable": size, "declaredFeatures": [*features]}}

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
+from pybernetes.machinery.releases import Release
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
@@ -18,6 +19,7 @@ from ..boundaries import contained, restarted
 from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_secrets import logins_of
+from ..core.node.features import as_supported
 from ..core.pods import environment as env
 from ..core.pods.admission import needs_affinity_check, selects
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
@@ -31,7 +33,7 @@ from ..core.pods.resize import (
     with_effective_resources,
 )
 from ..core.pods.resolver import resolver_of
-from ..core.pods.restarts import NOT_MOUNTED, Backoff, restarts
+from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff, restarts
 from ..core.pods.security import is_privileged, security_of
 from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
@@ -83,6 +85,15 @@ class PodActions:
     policies: PolicyGate | None = None
     simulator: "Simulator | None" = None
     """Set for the fake runtime."""
+
+    @property
+    def release(self) -> Release:
+        """The emulated release, which `config` would parse again."""
+        return self.prober.release
+
+    def supported(self, pod: Pod) -> Pod:
+        """Return a pod without the settings that the release ignores."""
+        return as_supported(pod, self.release)
 
     async def observe(self, pod: Pod) -> Observed:
         """Return a pod's state."""
@@ -169,8 +180,18 @@ class PodActions:
 
     async def start_container(self, pod: Pod, step: StartContainer, ip: str) -> None:
         """Start a container. Raises StartError with the waiting reason for its status."""
-        container = _container(pod, step.name)
         references = await self.references.read(pod, fresh=step.attempt == 0)
+        try:
+            await self._start_container(pod, step, references, ip)
+        except StartError as error:
+            if error.reason == PULL_FAILED and not self.release.disables("1.37"):
+                self._warn_of_pull_secrets(pod, references)
+            raise
+
+    async def _start_container(
+        self, pod: Pod, step: StartContainer, references: env.References, ip: str
+    ) -> None:
+        container = _container(self.supported(pod), step.name)
         emitted: set[str] = set()
 
         def emit(reason: str, message: str) -> None:
@@ -266,7 +287,13 @@ class PodActions:
         )
 
     def _pull_secrets(self, pod: Pod, references: env.References) -> list[dict[str, bytes]]:
-        """Return the data of the pod's imagePullSecrets; emit an event for missing ones."""
+        """Return the data of the pod's imagePullSecrets."""
+        if self.release.disables("1.37"):  # later releases warn only after a failed pull
+            self._warn_of_pull_secrets(pod, references)
+        names = [each.name for each in pod.spec.image_pull_secrets]
+        return [env.secret_data(references, name, optional=True) for name in names]
+
+    def _warn_of_pull_secrets(self, pod: Pod, references: env.References) -> None:
         names = [each.name for each in pod.spec.image_pull_secrets]
         missing = ", ".join(name for name in names if references.secrets.get(name) is None)
         if missing:
@@ -275,7 +302,6 @@ class PodActions:
                 " attempting to pull the image may not succeed."
             )
             self.event(pod, "", "Warning", "FailedToRetrieveImagePullSecret", text)
-        return [env.secret_data(references, name, optional=True) for name in names]
 
     async def stop_containers(self, pod: Pod, steps: Sequence[StopContainer], ip: str) -> None:
         """Stop containers concurrently within their grace period: preStop, SIGTERM, SIGKILL."""

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from pybernetes.api.core_v1 import (
     ConfigMap,
@@ -26,6 +26,10 @@ from ..core.pods.references import referenced_names
 from ..volumes.sources import Key, Source, Sources
 from ..volumes.tokens import Tokens
 
+if TYPE_CHECKING:
+    from ..volumes.pod_certificates import PodCertificates
+    from ..volumes.trust_bundles import TrustBundles
+
 SERVICES_WAIT_S = 5.0
 
 Claims = tuple[dict[str, PersistentVolumeClaim | None], dict[str, PersistentVolume | None]]
@@ -45,6 +49,9 @@ class ReferenceReader:
         sources: Sources,
         allocatable: Mapping[str, str],
     ) -> None:
+        self.trust_bundles: TrustBundles | None = None
+        self.certificates: PodCertificates | None = None
+        """Both are set if the release has these projections."""
         self._client = client
         self._services = services
         self._tokens = tokens
@@ -81,6 +88,8 @@ class ReferenceReader:
             config_maps=await self._follow(ConfigMap, maps, namespace, fresh=fresh),
             secrets=await self._follow(Secret, secrets, namespace, fresh=fresh),
             tokens=await self._tokens.of(pod),
+            trust_bundles=await self.trust_bundles.of(pod) if self.trust_bundles else (),
+            certificates=await self.certificates.of(pod) if self.certificates else {},
             claims=pvcs,
             persistent_volumes=pvs,
             allocatable=self._allocatable,
@@ -103,8 +112,9 @@ class ReferenceReader:
 
     def forget(self, uid: str) -> None:
         """Drop the tokens and watches of a removed pod."""
-        self._tokens.forget(uid)
-        self._sources.forget(uid)
+        for each in (self._tokens, self._sources, self.trust_bundles, self.certificates):
+            if each is not None:
+                each.forget(uid)
         self._claims.pop(uid, None)
 
     async def _fetch_claims(self, pod: Pod) -> Claims:

@@ -33,12 +33,12 @@ async def follow_static(
         watcher = DirectoryWatcher(Path(path))
     except OSError:  # the caller's retries then poll the directory
         files = await in_thread(_entries, Path(path))
-        on_change(await in_thread(_read_all, files, config.node_name))
+        on_change(await in_thread(_read_all, files, config))
         raise
     try:
         while True:
             files = await watcher.changed()
-            on_change(await in_thread(_read_all, files, config.node_name))
+            on_change(await in_thread(_read_all, files, config))
     finally:
         watcher.close()
 
@@ -47,7 +47,7 @@ def _entries(directory: Path) -> set[Path]:
     return set(directory.iterdir()) if directory.is_dir() else set()
 
 
-def _read_all(files: set[Path], node_name: str) -> list[Pod]:
+def _read_all(files: set[Path], config: Config) -> list[Pod]:
     """Parse each manifest file; invalid ones are logged and skipped."""
     from ..core.pods.static import static_pod  # loads the schema, so import it only if needed
 
@@ -56,7 +56,7 @@ def _read_all(files: set[Path], node_name: str) -> list[Pod]:
         if file.name.startswith(".") or not file.is_file():
             continue
         try:
-            pod = static_pod(_tree(file), str(file), node_name)
+            pod = static_pod(_tree(file), str(file), config.node_name, config.release)
             if key_of(pod) in map(key_of, pods):
                 log.warning("another manifest has the same pod name; only one runs", path=str(file))
             pods.append(pod)

@@ -326,7 +326,7 @@ class PodWorker:
             observed = observed.without(self._starting.name, self._starting.attempt)
         now, is_ending = self._clock.now(), self._pod_failure is not None
         inputs = Inputs(
-            pod=self._pod,
+            pod=self._actions.supported(self._pod),
             observed=observed,
             health=self._probes.follow(self._pod, observed, now, is_ending=is_ending),
             backoffs=dict(self._backoffs),
@@ -335,6 +335,7 @@ class PodWorker:
             ending=self._pod_failure,
             shortage=self.shortage(self._pod),
             started_with=dict(self._started_with),
+            release=self._actions.release,
         )
         if self._actions.simulator is not None:
             inputs, self._outlook = await self._actions.simulator.steer(inputs)

@@ -14,10 +14,10 @@ from pybernetes.component.workqueue import WorkQueue
 from pybernetes.logs import get_logger
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, NotFound
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.tasks import TaskGroup
 
-from ..core.node.report import VERSION
 from ..core.simulated import nodes
 from ..core.simulated.addresses import Block, Blocks
 from ..core.simulated.nodes import NodeAddresses
@@ -48,7 +48,7 @@ class Nodes:
         agent: str,
         clock: Clock,
         rng: random.Random,
-        version: str = VERSION,
+        release: Release = DEFAULT,
     ) -> None:
         """`agent` is the listen address that all nodes share."""
         self.on_reachable: Callable[[str], None] = lambda _name: None
@@ -56,7 +56,7 @@ class Nodes:
         self._client = client
         self._settings = settings
         self._agent = agent
-        self._version = version
+        self._release = release
         self._clock = clock
         self._rng = rng
         self._blocks = Blocks()
@@ -111,7 +111,7 @@ class Nodes:
     async def _make(self, missing: Iterator[tuple[Group, int]]) -> None:
         for group, index in missing:
             block = self._blocks.take(nodes.name_of(group, index))
-            tree = nodes.new(group, index, self._addresses(block), self._clock.now(), self._version)
+            tree = nodes.new(group, index, self._addresses(block), self._clock.now(), self._release)
             try:
                 node = await self._client.create(Node, tree)
             except AlreadyExists:
@@ -164,7 +164,7 @@ class Nodes:
             return
         addresses = self._addresses(block)
         for subresource, patch in nodes.repair_patches(
-            node, self._settings, addresses, self._clock.now(), self._version
+            node, self._settings, addresses, self._clock.now(), self._release
         ):
             written = await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource

@@ -9,6 +9,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.contracts.node_groups import NodeGroup
+from pybernetes.machinery.releases import DEFAULT, Release
 
 from ..core.simulated import nodes
 from .settings import changes, read
@@ -24,12 +25,14 @@ class SimulatedNodes:
         client: ObjectsClient,
         cache: Informer[Node],
         wake: Callable[[], None],
+        release: Release = DEFAULT,
     ) -> None:
         """Raises ConfigError."""
         self._source = file, count
         self._settings = read(*self._source)
         self._client = client
         self._wake = wake
+        self._release = release
         self._members: dict[str, set[int]] = {}
         cache.add_handler(self._on_node)
 
@@ -41,7 +44,7 @@ class SimulatedNodes:
                 group.min,
                 group.max,
                 frozenset(self._members.get(group.name, ())).union(range(1, group.min + 1)),
-                partial(nodes.requested, group),
+                partial(nodes.requested, group, release=self._release),
                 zones=len(group.zones) or 1,
             )
             for group in self._settings.nodes
@@ -51,7 +54,7 @@ class SimulatedNodes:
     async def add(self, group: str, number: int) -> None:
         """Create a Node. Raises ApiError."""
         if settings := self._settings.group(group):
-            await self._client.create(Node, nodes.requested(settings, number))
+            await self._client.create(Node, nodes.requested(settings, number, self._release))
             self._members.setdefault(group, set()).add(number)
 
     async def remove(self, group: str, number: int) -> None:

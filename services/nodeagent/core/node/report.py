@@ -13,7 +13,8 @@ import msgspec
 
 from pybernetes.api.core_v1 import Node, NodeStatus
 from pybernetes.formats.platforms import go_architecture
-from pybernetes.machinery import quantity, releases
+from pybernetes.machinery import quantity
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -21,9 +22,9 @@ from ..pods.observed import Handler, Image
 from ..resources.allocatable import allocatable
 from ..resources.pressure import DISK, MEMORY, PIDS
 from .conditions import Health, find_condition
+from .features import declared
 from .settings import Settings
 
-VERSION = releases.DEFAULT.git_version
 REPORT_INTERVAL_S = 60.0
 """An unchanged status is rewritten at this interval to refresh its heartbeat times."""
 IMAGE_NAMES_MAX: Final = 5
@@ -42,6 +43,7 @@ class Machine:
     system_uuid: str
     boot_id: str
     architecture: str
+    is_in_user_namespace: bool = False
     swap_kib: int = 0
     huge_pages: Mapping[int, int] = field(default_factory=dict)
     """Page counts, keyed by page size in KiB."""
@@ -69,12 +71,15 @@ def memory_of(meminfo: str) -> Memory:
     return Memory(kib["MemTotal"], available, kib.get("SwapTotal", 0))
 
 
-def capacity_of(machine: Machine, settings: Settings) -> NodeCapacity:
+def capacity_of(machine: Machine, settings: Settings, release: Release = DEFAULT) -> NodeCapacity:
     """Compute the node's capacity and allocatable."""
+    disk = f"{machine.disk_bytes // 1024}Ki"
     capacity = {
         "cpu": quantity.canonical(machine.cpus),
         "memory": f"{machine.memory_kib}Ki",
-        "ephemeral-storage": f"{machine.disk_bytes // 1024}Ki",
+        "ephemeral-storage": disk
+        if release.disables("1.37")
+        else quantity.canonical(machine.disk_bytes),
         "pods": str(settings.max_pods),
         **{
             f"hugepages-{quantity.canonical(f'{size_kib}Ki')}": f"{size_kib * count}Ki"
@@ -147,11 +152,16 @@ def status(
     external_ip: str = "",
     port: int,
     runtime_version: str,
-    version: str = VERSION,
+    release: Release = DEFAULT,
+    streams: bool = True,
 ) -> Json:
     """Return the Node's status without conditions, images and runtime features."""
-    swap = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
+    optional: Json = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
+    if not release.disables("KubeletInUserNamespace"):
+        optional["runningInUserNamespace"] = machine.is_in_user_namespace
+    features = declared(release, streams=streams)
     return {
+        **({"declaredFeatures": [*features]} if features is not None else {}),
         "capacity": dict(resources.capacity),
         "allocatable": dict(resources.allocatable),
         "addresses": [
@@ -167,11 +177,11 @@ def status(
             "kernelVersion": machine.kernel,
             "osImage": machine.os_image,
             "containerRuntimeVersion": runtime_version,
-            "kubeletVersion": version,
+            "kubeletVersion": release.git_version,
             "kubeProxyVersion": "",
             "operatingSystem": "linux",
             "architecture": go_architecture(machine.architecture),
-            **swap,
+            **optional,
         },
     }
 
@@ -225,6 +235,7 @@ def _comparable(node_status: NodeStatus) -> tuple[object, ...]:
         node_status.images,
         node_status.runtime_handlers,
         node_status.features,
+        node_status.declared_features,
         node_status.volumes_in_use,
     )
 

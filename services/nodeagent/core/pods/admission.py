@@ -12,19 +12,21 @@ from typing import Final
 from pybernetes.api.core_v1 import Pod, PodStatus, Taint
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery import well_known
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.rules import host_ports
+from pybernetes.rules import declared_features, host_ports
 from pybernetes.rules.node_selectors import matches
 from pybernetes.rules.pod_resources import PODS, is_sidecar, plus, requested
 from pybernetes.rules.taints import tolerates
 
+from ..node.features import declared
 from ..resources.pressure import MEMORY
 from .critical import is_critical
 from .identity import is_strict
 from .mirrors import is_static
 from .qos import qos_class
 from .resize import with_allocated_resources
-from .sysctls import forbidden
+from .sysctls import SAFE_SINCE_37, forbidden
 
 MEMORY_TAINT: Final = Taint(key=well_known.MEMORY_PRESSURE, effect="NoSchedule")
 
@@ -49,6 +51,7 @@ class Host:
     """Sysctls allowed in addition to the safe ones."""
     supports_strict_groups: bool = True
     """Whether the runtime supports `supplementalGroupsPolicy: Strict`."""
+    release: Release = DEFAULT
 
 
 ANY: Final = Host()
@@ -63,6 +66,7 @@ def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Rejection | No
         or _check_security(pod, host)
         or insufficient_resource(pod, () if is_critical(pod) else active, host)
         or _check_ports(pod, active)
+        or _check_features(pod, host.release)
     )
 
 
@@ -112,12 +116,22 @@ def _check_pressure(pod: Pod, host: Host) -> Rejection | None:
 
 
 def _check_security(pod: Pod, host: Host) -> Rejection | None:
-    if message := forbidden(pod, host.sysctls):
+    newer = () if host.release.disables("1.37") else SAFE_SINCE_37
+    if message := forbidden(pod, (*host.sysctls, *newer)):
         return Rejection("SysctlForbidden", message)
     if is_strict(pod) and not host.supports_strict_groups:
         text = "SupplementalGroupsPolicy=Strict is not supported in this node"
         return Rejection("SupplementalGroupsPolicyNotSupported", text)
     return None
+
+
+def _check_features(pod: Pod, release: Release) -> Rejection | None:
+    required = declared_features.required_by(pod.spec)
+    if not required or (features := declared(release)) is None:
+        return None
+    missing = ", ".join(each for each in required if each not in features)
+    text = f"Pod requires node features that are not available: {missing}"
+    return Rejection("PodFeatureUnsupported", text) if missing else None
 
 
 def _check_ports(pod: Pod, active: Iterable[Pod]) -> Rejection | None:

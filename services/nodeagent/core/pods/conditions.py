@@ -37,13 +37,12 @@ def conditions(
 ) -> tuple[PodCondition, ...]:
     """Return the conditions that the agent owns, followed by the pod's other conditions."""
     pod, now = report.inputs.pod, report.inputs.now
-    has_network = report.inputs.shown_sandbox is not None and phase not in ("Succeeded", "Failed")
     # A kubelet keeps the reasons of a pod that is deleted before all its containers have started.
     has_ended = is_terminal(pod) or all(each.container_id for each in mains)
     is_aborted = pod.metadata.deletion_timestamp is not None and not has_ended
     unready = _unready(pod, "Pending" if is_aborted else phase, inits, mains)
     computed = [
-        ("PodReadyToStartContainers", has_network, "", ""),
+        ("PodReadyToStartContainers", *_sandbox(report.inputs, phase)),
         _initialised(report.inputs, phase, inits, mains),
         ("Ready", *(unready or _gates(pod) or (True, "", ""))),
         ("ContainersReady", *(unready or (True, "", ""))),
@@ -70,6 +69,15 @@ def is_initialised(pod: Pod, status: ContainerStatus) -> bool:
 def was_true(pod: Pod, condition: str) -> bool:
     """Return whether a condition is true in the pod's last status."""
     return any((each.type, each.status) == (condition, "True") for each in pod.status.conditions)
+
+
+def _sandbox(inputs: Inputs, phase: str) -> tuple[bool, str, str]:
+    is_over = phase in ("Succeeded", "Failed")
+    is_ready = inputs.shown_sandbox is not None and not is_over
+    if is_ready or inputs.release.disables("1.37"):
+        return is_ready, "", ""
+    message = "pod sandbox is not ready" if inputs.observed.runs else "no pod sandbox exists"
+    return False, "PodSandboxNotReady", message
 
 
 def _unready(

@@ -9,6 +9,7 @@ import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
+from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import (
     ConfigMap,
@@ -27,6 +28,9 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import cluster_ips
 
 from .env_files import value_of
+
+if TYPE_CHECKING:
+    from pybernetes.api.certificates_v1 import ClusterTrustBundle
 
 REFERENCE = re.compile(r"\$(\$|\(([^)]*)\))")
 SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.+)'\]$")
@@ -56,6 +60,18 @@ class TokenKey:
     lifetime_s: int
 
 
+SourceId = tuple[str, int]
+"""The name of a projected volume, and the index of one of its sources."""
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    """A pod certificate's private key and chain, as PEM."""
+
+    key: bytes = field(repr=False)
+    chain: bytes
+
+
 @dataclass(frozen=True, slots=True)
 class References:
     """The objects that a pod refers to; None stands for one that does not exist."""
@@ -66,6 +82,9 @@ class References:
     """The Services that are exposed as environment variables."""
     tokens: Mapping[TokenKey, str] = field(default_factory=dict)
     """Tokens of the pod's service account."""
+    trust_bundles: "Sequence[ClusterTrustBundle]" = ()
+    certificates: Mapping[SourceId, Credentials | str] = field(default_factory=dict)
+    """The content of each podCertificate projection, or why it has none."""
     claims: Mapping[str, PersistentVolumeClaim | None] = field(default_factory=dict)
     persistent_volumes: Mapping[str, PersistentVolume | None] = field(default_factory=dict)
     files: Mapping[tuple[str, str], str] = field(default_factory=dict)

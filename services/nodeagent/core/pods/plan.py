@@ -5,6 +5,7 @@ from dataclasses import field, fields, replace
 from datetime import datetime
 
 from pybernetes.api.core_v1 import Pod, ResourceRequirements
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
 
 from .observed import Limits, Observed, Sandbox
@@ -125,6 +126,7 @@ class Inputs:
     """Describes the resource that the node lacks for the pod's resize; empty if it fits."""
     started_with: Mapping[str, ResourceRequirements] = field(default_factory=dict)
     """By container name, the resources of a run that the pod's status may not show yet."""
+    release: Release = DEFAULT
 
     @property
     def shown_sandbox(self) -> Sandbox | None:

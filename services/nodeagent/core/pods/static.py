@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import msgspec
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
@@ -20,7 +21,7 @@ from .references import referenced_names
 UID_DIGITS = 32
 
 
-def static_pod(tree: Json, file: str, node_name: str) -> Pod:
+def static_pod(tree: Json, file: str, node_name: str, release: Release = DEFAULT) -> Pod:
     """Build a static pod from its manifest. Raises ValueError if the manifest is invalid."""
     if (tree.get("apiVersion"), tree.get("kind")) != ("v1", "Pod"):
         raise ValueError("couldn't parse as pod: apiVersion must be v1, and kind Pod")
@@ -46,12 +47,12 @@ def static_pod(tree: Json, file: str, node_name: str) -> Pod:
     tree["spec"] |= {"nodeName": node_name, "tolerations": tolerations}
     tree["status"] = {"phase": "Pending"}
     pod = msgspec.convert(tree, Pod)
-    if resource := next(_references(pod), ""):
+    if resource := next(_references(pod, release), ""):
         raise ValueError(f"static pods may not reference {resource}")
     return pod
 
 
-def _references(pod: Pod) -> Iterator[str]:
+def _references(pod: Pod, release: Release) -> Iterator[str]:
     """Yield the API resources that a pod references; static pods may not have any."""
     maps, secrets = referenced_names(pod)
     if pod.spec.service_account_name:
@@ -70,3 +71,7 @@ def _references(pod: Pod) -> Iterator[str]:
         for source in volume.projected.sources if volume.projected else ():
             if source.service_account_token:
                 yield "serviceaccounts (via projected volumes)"
+            if source.cluster_trust_bundle and not release.disables("1.37"):
+                yield "clustertrustbundles"
+            if source.pod_certificate and not release.disables("1.37"):
+                yield "podcertificates"

@@ -19,6 +19,7 @@ SAFE: Final = frozenset(
     )
 )
 """Sysctls that cannot affect other pods."""
+SAFE_SINCE_37: Final = ("net.ipv4.tcp_notsent_lowat", "net.ipv4.tcp_slow_start_after_idle")
 IPC: Final = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 """Prefixes of the sysctls that belong to an IPC namespace."""
 NETWORK: Final = ("net.",)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.rules.pod_resources import limited, requested
+from pybernetes.rules.pod_resources import is_sidecar, limited, requested
 
 from ..node.stats import ContainerStats, FsStats, PodStats
 from ..pods.admission import is_terminal
@@ -115,7 +115,7 @@ def for_limits(pod: Pod, usage: PodStats, *, has_image_fs: bool = False) -> Evic
         )
         return Eviction(pod, text, "ephemeralpodfs.limit")
     used = {each.name: each for each in usage.containers}
-    for container in pod.spec.containers:
+    for container in (*pod.spec.containers, *filter(is_sidecar, pod.spec.init_containers)):
         container_limit = container.resources.limits.get(STORAGE)
         used_bytes = _on_disk(used.get(container.name), layers=not has_image_fs)
         if container_limit is not None and 0 < quantity.value(container_limit) < used_bytes:

@@ -9,11 +9,13 @@ from uuid import UUID, uuid5
 from pybernetes.api.core_v1 import Node
 from pybernetes.contracts import local_volumes, node_agents
 from pybernetes.machinery import well_known
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.rules.node_labels import SIMULATED
 
 from ..node import report
 from ..node.conditions import Health, conditions
+from ..node.features import declared
 from ..node.registration import Registration, taints
 from ..node.report import Machine, NodeCapacity
 from .behaviour import PREFIX
@@ -64,19 +66,19 @@ def name_of(group: Group, index: int) -> str:
 
 
 def new(
-    group: Group, index: int, addresses: NodeAddresses, now: datetime, version: str = report.VERSION
+    group: Group, index: int, addresses: NodeAddresses, now: datetime, release: Release = DEFAULT
 ) -> Json:
     """Return the Node to create, including its status, so that one write suffices."""
     name, tree = name_of(group, index), requested(group, index)
     tree["metadata"]["annotations"] = _annotations(addresses)
     tree["spec"] |= {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
     node_status, node_conditions = _status(
-        Node(), name, group.full_capacity, addresses, now, version
+        Node(), name, group.full_capacity, addresses, now, release
     )
     return {**tree, "status": {**node_status, "conditions": node_conditions}}
 
 
-def requested(group: Group, index: int) -> Json:
+def requested(group: Group, index: int, release: Release = DEFAULT) -> Json:
     """Return a Node as the autoscaler creates it; the agent adds addresses and conditions."""
     name = name_of(group, index)
     zone = {well_known.ZONE: group.zones[(index - 1) % len(group.zones)]} if group.zones else {}
@@ -91,7 +93,10 @@ def requested(group: Group, index: int) -> Json:
     )
     tree, capacity = registration.tree(), group.full_capacity
     del tree["spec"]["podCIDR"], tree["spec"]["podCIDRs"]
-    return {**tree, "status": {"capacity": capacity, "allocatable": capacity}}
+    status: Json = {"capacity": capacity, "allocatable": capacity}
+    if features := declared(release, streams=False):
+        status["declaredFeatures"] = [*features]
+    return {**tree, "status": status}
 
 
 def is_surplus(node: Node, settings: Settings) -> bool:
@@ -109,7 +114,7 @@ def repair_patches(
     settings: Settings,
     addresses: NodeAddresses,
     now: datetime,
-    version: str = report.VERSION,
+    release: Release = DEFAULT,
 ) -> Iterator[tuple[str, Json]]:
     """Yield (subresource, patch) pairs that bring a Node to its desired state."""
     annotations = _annotations(addresses)
@@ -119,7 +124,7 @@ def repair_patches(
     group = settings.group(node.metadata.labels.get(LABEL, ""))
     capacity = group.full_capacity if group else node.status.capacity or DEFAULT_CAPACITY
     node_status, node_conditions = _status(
-        node, node.metadata.name, capacity, addresses, now, version
+        node, node.metadata.name, capacity, addresses, now, release
     )
     if report.needs_report(node, node_status, node_conditions, now, now):
         yield "status", report.patch(node, node_status, node_conditions)
@@ -135,7 +140,7 @@ def _status(
     capacity: Mapping[str, str],
     addresses: NodeAddresses,
     now: datetime,
-    version: str,
+    release: Release,
 ) -> tuple[Json, list[Json]]:
     id = str(uuid5(_UUID_NAMESPACE, name))
     node_status = report.status(
@@ -145,7 +150,8 @@ def _status(
         node_ip=addresses.ip,
         port=PORT,
         runtime_version="simulated://1",
-        version=version,
+        release=release,
+        streams=False,
     )
     fault = node.metadata.annotations.get(FAILS)
     return node_status, conditions(Health(faults=(fault,) if fault else ()), node, now)

@@ -8,7 +8,6 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from pybernetes.api.core_v1 import (
-    ClusterTrustBundleProjection,
     DownwardAPIVolumeFile,
     KeyToPath,
     Pod,
@@ -20,6 +19,7 @@ from pybernetes.api.core_v1 import (
 from ..pods.environment import (
     ConfigError,
     References,
+    SourceId,
     TokenKey,
     config_map_data,
     field_value,
@@ -61,20 +61,23 @@ def written(
         mode = _or(projected.default_mode, DEFAULT_MODE)
         by_path = {  # if two sources have the same path, the last one wins
             file.path: file
-            for source in projected.sources
-            for file in _projected(pod, source, references, mode, ips)
+            for index, source in enumerate(projected.sources)
+            for file in _projected(pod, (name, index), source, references, mode, ips)
         }
         return Written(name, tuple(by_path.values()), in_memory=True)
     return None
 
 
+def projections(pod: Pod) -> Iterator[tuple[SourceId, VolumeProjection]]:
+    """Yield the sources of a pod's projected volumes."""
+    for volume in pod.spec.volumes:
+        for index, source in enumerate(volume.projected.sources if volume.projected else ()):
+            yield (volume.name, index), source
+
+
 def token_keys(pod: Pod) -> list[TokenKey]:
     """Return the distinct service account tokens that a pod's volumes project."""
-    sources = [
-        source.service_account_token
-        for volume in pod.spec.volumes
-        for source in (volume.projected.sources if volume.projected else ())
-    ]
+    sources = (source.service_account_token for _, source in projections(pod))
     return list(dict.fromkeys(_token_key(source) for source in sources if source is not None))
 
 
@@ -97,7 +100,12 @@ def _token_key(source: ServiceAccountTokenProjection) -> TokenKey:
 
 
 def _projected(
-    pod: Pod, source: VolumeProjection, references: References, mode: int, ips: tuple[str, str]
+    pod: Pod,
+    id: SourceId,
+    source: VolumeProjection,
+    references: References,
+    mode: int,
+    ips: tuple[str, str],
 ) -> Iterator[File]:
     user = fs_user(pod)
     private_mode = mode if user is None and fs_group(pod) is None else PRIVATE_MODE
@@ -112,21 +120,21 @@ def _projected(
         text = references.tokens[_token_key(token)]
         yield File(relative_path(token.path), text.encode(), private_mode, user)
     elif (bundle := source.cluster_trust_bundle) is not None:
-        yield File(relative_path(bundle.path), _bundle(bundle), private_mode, user)
-    elif source.pod_certificate is not None:
-        signer = source.pod_certificate.signer_name
-        raise ConfigError(f"no certificate for the pod: this cluster has no signer {signer}")
+        from .trust_bundles import trust_anchors
 
-
-def _bundle(source: ClusterTrustBundleProjection) -> bytes:
-    """Return empty content for an optional ClusterTrustBundle; this cluster has none."""
-    if source.optional:
-        return b""
-    if source.name is None:
-        text = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
-        raise ConfigError(text)
-    message = f'clustertrustbundle.certificates.k8s.io "{source.name}" not found'
-    raise ConfigError(f"while getting ClusterTrustBundle: {message}")
+        content = trust_anchors(bundle, references.trust_bundles)
+        yield File(relative_path(bundle.path), content, private_mode, user)
+    elif (certificate := source.pod_certificate) is not None:
+        absent = f"no certificate for the pod: this cluster has no signer {certificate.signer_name}"
+        if isinstance(issued := references.certificates.get(id, absent), str):
+            raise ConfigError(issued)
+        for path, content in (
+            (certificate.credential_bundle_path, issued.key + issued.chain),
+            (certificate.key_path, issued.key),
+            (certificate.certificate_chain_path, issued.chain),
+        ):
+            if path:
+                yield File(relative_path(path), content, private_mode, user)
 
 
 def _config_map(

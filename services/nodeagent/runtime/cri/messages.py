@@ -90,7 +90,10 @@ def container_config(
         command=config.command,
         args=config.args,
         working_dir=config.working_dir,
-        envs=[pb.KeyValue(key=key, value=value.encode()) for key, value in config.env.items()],
+        envs=[
+            pb.KeyValue(key=key, value=value.encode(errors="surrogateescape"))
+            for key, value in config.env.items()
+        ],
         mounts=[_mount(each) for each in mounts],
         devices=[
             pb.Device(container_path=container_path, host_path=host_path, permissions="rwm")

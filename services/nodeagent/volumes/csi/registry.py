@@ -130,10 +130,13 @@ class Registry:
             for driver, info in sorted(self._node_info.items(), key=lambda each: each[0].name)
         )
         spec = {"drivers": msgspec.to_builtins(drivers)}
+        owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node.metadata.uid}
+        tree = {"metadata": {"name": name, "ownerReferences": [owner]}, "spec": spec}
         try:
-            if (await self._client.get(CSINode, name)).spec.drivers != drivers:
-                await self._client.patch(CSINode, name, {"spec": spec})
+            old = await self._client.get(CSINode, name)
+            # The garbage collector would delete the CSINode of an earlier Node with this name.
+            is_owned = any(each.uid == node.metadata.uid for each in old.metadata.owner_references)
+            if old.spec.drivers != drivers or not is_owned:
+                await self._client.patch(CSINode, name, tree)
         except errors.NotFound:
-            owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node.metadata.uid}
-            meta = {"name": name, "ownerReferences": [owner]}
-            await self._client.create(CSINode, {"metadata": meta, "spec": spec})
+            await self._client.create(CSINode, tree)

@@ -1,0 +1,42 @@
+"""What a release changes on a node: its declared features and its restart rules. Pure."""
+
+from msgspec.structs import replace
+
+from pybernetes.api.core_v1 import Container, Pod
+from pybernetes.machinery.releases import Release
+from pybernetes.rules.declared_features import GATE, INIT_RESIZE, POD_RESIZE, RESTART_ALL
+
+
+def declared(release: Release, *, streams: bool = True) -> tuple[str, ...] | None:
+    """Return `status.declaredFeatures`; None if the release has no such field.
+
+    `streams` is whether the node serves exec, attach and port-forward.
+    """
+    if release.disables(GATE):
+        return None
+    gates = {
+        "ExtendWebSocketsToKubelet": ["1.36"],
+        POD_RESIZE: [POD_RESIZE, "PodLevelResources"],
+        INIT_RESIZE: [INIT_RESIZE],
+        RESTART_ALL: [RESTART_ALL, "ContainerRestartRules"],
+    }
+    if not streams:
+        del gates["ExtendWebSocketsToKubelet"]
+    return tuple(name for name, needs in gates.items() if not any(map(release.disables, needs)))
+
+
+def as_supported(pod: Pod, release: Release) -> Pod:
+    """Return a pod without the restart settings of containers, if their gate is off.
+
+    A static pod can have them, and so can a pod that was created while the gate was on.
+    """
+    if not release.disables("ContainerRestartRules"):
+        return pod
+
+    def plain(container: Container, *, is_init: bool = False) -> Container:
+        policy = "Always" if is_init and container.restart_policy == "Always" else None
+        return replace(container, restart_policy=policy, restart_policy_rules=())
+
+    init = tuple(plain(each, is_init=True) for each in pod.spec.init_containers)
+    containers = tuple(map(plain, pod.spec.containers))
+    return replace(pod, spec=replace(pod.spec, init_containers=init, containers=containers))

@@ -1,0 +1,75 @@
+"""The content of a `clusterTrustBundle` projection. Pure.
+
+Source: kubelet, pkg/kubelet/clustertrustbundle. Differs: certificates are sorted, not shuffled.
+"""
+
+import base64
+import binascii
+import re
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+from pybernetes.api.core_v1 import ClusterTrustBundleProjection
+from pybernetes.machinery import labels
+from pybernetes.machinery.errors import BadRequest
+
+from ..pods.environment import ConfigError
+
+if TYPE_CHECKING:
+    from pybernetes.api.certificates_v1 import ClusterTrustBundle
+
+CACHED_MAX: Final = 32
+"""Normalized files that are kept, since every sync of a pod asks for them."""
+PEM_COLUMNS: Final = 64
+_BLOCK: Final = (
+    r"(?m)^-----BEGIN CERTIFICATE-----[ \t\r]*\n(?:[^\n:]*:.*\n)*"
+    r"([A-Za-z0-9+/= \t\r\n]*)^-----END CERTIFICATE-----[ \t\r]*$"
+)
+
+
+def selected(
+    source: ClusterTrustBundleProjection, bundles: "Iterable[ClusterTrustBundle]"
+) -> "list[ClusterTrustBundle]":
+    """Return the bundles that a projection selects. Raises ConfigError."""
+    if source.name is not None:
+        return [each for each in bundles if each.metadata.name == source.name]
+    try:
+        selector = labels.from_label_selector(source.label_selector)
+    except BadRequest as error:
+        raise ConfigError(f"while parsing label selector: {error.message}") from error
+    return [
+        each
+        for each in bundles
+        if each.spec.signer_name == source.signer_name and selector.matches(each.metadata.labels)
+    ]
+
+
+def trust_anchors(
+    source: ClusterTrustBundleProjection, bundles: "Iterable[ClusterTrustBundle]"
+) -> bytes:
+    """Return each certificate of the selected bundles once, as PEM. Raises ConfigError."""
+    found = selected(source, bundles)
+    if found or source.optional:
+        return _merged(frozenset(each.spec.trust_bundle for each in found))
+    if source.name is None:
+        text = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
+        raise ConfigError(text)
+    message = f'clustertrustbundle.certificates.k8s.io "{source.name}" not found'
+    raise ConfigError(f"while getting ClusterTrustBundle: {message}")
+
+
+def normalized(pem: str) -> Iterator[bytes]:
+    """Yield the certificates of a PEM text, without headers and the text between them."""
+    for body in re.findall(_BLOCK, pem):
+        try:
+            text = base64.b64encode(base64.b64decode("".join(body.split()), validate=True))
+        except binascii.Error:
+            continue  # for Go, and so for validation, this is text between the blocks
+        lines = (text[at : at + PEM_COLUMNS] for at in range(0, len(text), PEM_COLUMNS))
+        yield b"\n".join((b"-----BEGIN CERTIFICATE-----", *lines, b"-----END CERTIFICATE-----\n"))
+
+
+@lru_cache(CACHED_MAX)
+def _merged(texts: frozenset[str]) -> bytes:
+    return b"".join(sorted({each for text in texts for each in normalized(text)}))
