@@ -45,7 +45,7 @@ EVENTS_BATCH_MAX = 32
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Start the informers, the Event recorder, the status server and the scheduling loop."""
-    settings, cluster = read(config.config), Cluster()
+    settings, cluster = read(config.config, config.release), Cluster(config.release)
     profiles, extenders = profiles_of(config, settings, cluster), Extenders(settings.extenders)
     resources.push_async_callback(extenders.close)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)

@@ -41,6 +41,7 @@ from .follow.volumes import (
     STORAGE_CAPACITY,
     VOLUMES,
     follow_attachments,
+    follow_required_drivers,
     follow_storage_capacity,
     follow_volumes,
 )
@@ -124,6 +125,8 @@ class Scheduler:
         follow_devices(informers, cluster.devices, self._on_claim_of, self._wake)
         follow_owners(informers, cluster.owners, self._wake)
         follow_attachments(informers, cluster.attachments, self._wake)
+        if not any(each.release.disables("VolumeLimitScaling") for each in profiles):
+            follow_required_drivers(informers, cluster.attachments, self._wake)
         self.preemptor.follow(informers)
 
     name = "scheduler"

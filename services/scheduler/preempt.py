@@ -158,7 +158,7 @@ class Preemptor:
             if cheapest.victims and self._extenders.preempts(pod.pod):
                 self._awaiting_extenders.add(pod.uid)
                 return self._call_extenders(pod, unschedulable, candidates, profile, declined)
-            return self._nominate(pod, unschedulable.message, cheapest)
+            return self._nominate(pod, unschedulable.message, cheapest, profile)
         if not candidates.keeps_nomination:
             self._nominations.remove(pod.uid)
         return self._report(pod, declined(candidates.message))
@@ -192,12 +192,15 @@ class Preemptor:
             return await self._report(pod, declined("no candidate node for preemption"))
         if not (cheapest := best(valid)).victims:
             return frozenset({pod.uid})  # the victims were deleted meanwhile
-        return await self._nominate(pod, unschedulable.message, cheapest)
+        return await self._nominate(pod, unschedulable.message, cheapest, profile)
 
     def _nominate(
-        self, pod: PodInfo, message: str, preemption: Preemption
+        self, pod: PodInfo, message: str, preemption: Preemption, profile: Profile
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Nominate a pod for the node; return the coroutine that evicts the victims."""
+        if not profile.release.disables("1.37"):
+            placement = f"found a potential placement for pod on node {preemption.node}"
+            message += f" preemption: {placement}, preempting {len(preemption.victims)} victims"
         self.victims.observe(len(preemption.victims))
         displaced = self._nominations.behind(pod, preemption.node)
         for each in displaced:

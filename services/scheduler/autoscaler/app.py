@@ -59,7 +59,7 @@ async def start(
     client = ObjectsClient(channel, field_manager=COMPONENT, progress=progress)
     recorder = EventRecorder(client, component=COMPONENT, clock=clock, ids=SystemIds())
     informers = Informers(client, tasks, managed_fields=False, release=config.release)
-    observed = Observed(informers, config.config)
+    observed = Observed(informers, config.config, config.release)
     providers = list(providers_of(config, client, observed.nodes, observed.changed.set))
     policy = Policy(config.delay_s, config.threshold)
     autoscaler = Autoscaler(observed, providers, Writer(client, recorder), policy, clock, progress)

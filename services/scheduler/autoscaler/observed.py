@@ -12,6 +12,7 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.client.informer import Informers
+from pybernetes.machinery.releases import DEFAULT, Release
 
 from .. import settings
 from ..config import Config
@@ -30,12 +31,14 @@ from ..profiles import profiles_of
 class Observed:
     """Follows the cluster as the scheduler does, with the same profiles."""
 
-    def __init__(self, informers: Informers, scheduler_config: Path | None) -> None:
+    def __init__(
+        self, informers: Informers, scheduler_config: Path | None, release: Release = DEFAULT
+    ) -> None:
         """Raises ConfigError."""
-        self.cluster = cluster = Cluster()
-        profiles = profiles_of(
-            Config(config=scheduler_config), settings.read(scheduler_config), cluster
-        )
+        self.cluster = cluster = Cluster(release)
+        gates = tuple(f"{gate}={is_on}" for gate, is_on in release.switched)
+        config = Config(config=scheduler_config, emulated_version=release.name, feature_gates=gates)
+        profiles = profiles_of(config, settings.read(scheduler_config, release), cluster)
         self.profiles = {each.name: each for each in profiles}
         self.pending: dict[str, PodInfo] = {}
         self.terminating: dict[str, datetime] = {}

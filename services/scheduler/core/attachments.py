@@ -9,22 +9,31 @@ class Attachments:
     """The CSI volume limits and VolumeAttachments of each node."""
 
     def __init__(self) -> None:
+        self.required: set[str] = set()
+        """The CSIDrivers with `preventPodSchedulingIfMissing`."""
+        self._drivers: dict[str, set[str]] = {}  # by node
         self._limits: dict[str, dict[str, int]] = {}  # by node, then driver
         self._volumes: dict[str, dict[str, str]] = {}  # node to attachment to volume
 
     def set_limits(self, node: CSINode) -> bool:
-        """Store a CSINode's volume limits; return whether they changed."""
+        """Store a CSINode's drivers and volume limits; return whether they changed."""
         limits = {
             driver.name: driver.allocatable.count
             for driver in node.spec.drivers
             if driver.allocatable is not None and driver.allocatable.count is not None
         }
-        old = self._limits.get(node.metadata.name, {})
-        self._limits[node.metadata.name] = limits
-        return old != limits
+        name, drivers = node.metadata.name, {driver.name for driver in node.spec.drivers}
+        old = self._limits.get(name, {}), self._drivers.get(name, set())
+        self._limits[name], self._drivers[name] = limits, drivers
+        return old != (limits, drivers)
 
     def remove_limits(self, node: str) -> None:
         self._limits.pop(node, None)
+        self._drivers.pop(node, None)
+
+    def lacks(self, node: str, driver: str) -> bool:
+        """Whether a node lacks a driver without which pods may not be scheduled."""
+        return driver in self.required and driver not in self._drivers.get(node, ())
 
     def attach(self, attachment: VolumeAttachment) -> None:
         """Add a VolumeAttachment, whether or not it is attached yet."""

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.rules.pod_resources import Amounts
 
 from .attachments import Attachments
@@ -31,14 +32,14 @@ COLUMNS_MIN = 100
 class Cluster:
     """Nodes and pods, updated by watch events; updates return the changes that may wake pods."""
 
-    def __init__(self) -> None:
+    def __init__(self, release: Release = DEFAULT) -> None:
         self._nodes: dict[str, NodeInfo] = {}
         self._node_by_pod: dict[str, str] = {}  # pod uid to node name
         self._assumed: set[str] = set()
         self._claim_users: dict[str, set[str]] = {}  # PVC key to pod uids
         self.volumes = Volumes()
         """The PVC, PV and StorageClass cache."""
-        self.devices = Devices()
+        self.devices = Devices(release)
         self.counts = PodCounts()
         self.owners = OwnerSelectors()
         self.images = Images()
@@ -278,4 +279,6 @@ def _node_changes(old: Node, new: Node) -> frozenset[Change]:
         changes.add(Change.NODE_TAINTS)
     if old.status.allocatable != new.status.allocatable:
         changes.add(Change.NODE_ALLOCATABLE)
+    if old.status.declared_features != new.status.declared_features:
+        changes.add(Change.NODE_FEATURES)
     return frozenset(changes)

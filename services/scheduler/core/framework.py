@@ -12,6 +12,7 @@ from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import device_claims, volumes
 from pybernetes.rules import pod_resources as resources
@@ -49,7 +50,7 @@ class Change(Enum):
     VOLUME = auto()
     STORAGE_CLASS = auto()
     ATTACHMENTS = auto()
-    """A volume was detached, or a node's volume limit rose."""
+    """A volume was detached, or a node's CSI drivers or volume limits changed."""
     DEVICES = auto()
     """The pod's ResourceClaim changed, devices were released, or the available devices changed."""
     DEVICE_CLASS = auto()
@@ -57,6 +58,8 @@ class Change(Enum):
     """The selector of a Service or a controller changed."""
     STORAGE_CAPACITY = auto()
     """A CSI driver reported its free storage, or stopped doing so."""
+    NODE_FEATURES = auto()
+    """A node's `status.declaredFeatures` changed."""
 
 
 class Size(NamedTuple):
@@ -278,6 +281,7 @@ class Profile:
     """Whether DynamicResources is a PostFilter plugin, and so appears in messages."""
     nominates_waiting: bool = True
     """Whether a pod that waits in PreBind gets a nominatedNodeName."""
+    release: Release = DEFAULT
 
     def delay(self, pod: Pod) -> tuple[str, str] | None:
         """Return the PreEnqueue plugin that holds a pod back, and its reason."""

@@ -12,6 +12,8 @@ from .framework import NodeInfo
 
 _Key = tuple[str, tuple[str, str] | None]
 """A StorageClass, and a label that the topology requires, if it has one in matchLabels."""
+_Offer = tuple[labels.Selector, Decimal, Decimal]
+"""A topology, the size of its largest volume, and its free capacity."""
 
 
 class StorageCapacity:
@@ -20,13 +22,14 @@ class StorageCapacity:
     def __init__(self) -> None:
         self.drivers: set[str] = set()
         """The CSIDrivers with `storageCapacity: true`; other provisioners are not limited."""
-        self._limits: dict[_Key, dict[str, tuple[labels.Selector, Decimal]]] = {}  # then by uid
+        self._limits: dict[_Key, dict[str, _Offer]] = {}  # then by uid
 
     def add(self, capacity: CSIStorageCapacity) -> None:
         """Add a CSIStorageCapacity; one without a size offers nothing."""
         size = quantity.parse(capacity.maximum_volume_size or capacity.capacity or "0")
         topology = labels.from_label_selector(capacity.node_topology)
-        self._limits.setdefault(_key(capacity), {})[capacity.metadata.uid] = topology, size
+        free = quantity.parse(capacity.capacity) if capacity.capacity else size
+        self._limits.setdefault(_key(capacity), {})[capacity.metadata.uid] = topology, size, free
 
     def remove(self, capacity: CSIStorageCapacity) -> None:
         key = _key(capacity)
@@ -36,13 +39,21 @@ class StorageCapacity:
 
     def suffices(self, storage_class: StorageClass, size: Decimal, node: NodeInfo) -> bool:
         """Whether a volume of this class and size can be provisioned for a node."""
-        return storage_class.provisioner not in self.drivers or any(
-            size <= limit and topology.matches(node.labels)
+        is_limited = storage_class.provisioner in self.drivers
+        return not is_limited or self.free(storage_class, size, node) is not None
+
+    def free(self, storage_class: StorageClass, size: Decimal, node: NodeInfo) -> Decimal | None:
+        """Return the largest reported capacity in which such a volume fits, if there is one."""
+        if storage_class.provisioner not in self.drivers:
+            return None
+        name = storage_class.metadata.name
+        fitting = (
+            free
             for label in (None, *node.labels.items())
-            for topology, limit in self._limits.get(
-                (storage_class.metadata.name, label), {}
-            ).values()
+            for topology, limit, free in self._limits.get((name, label), {}).values()
+            if size <= limit and topology.matches(node.labels)
         )
+        return max(fitting, default=None)
 
 
 def _key(capacity: CSIStorageCapacity) -> _Key:

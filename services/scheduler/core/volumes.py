@@ -7,6 +7,7 @@ Source: kube-scheduler plugins/volumebinding/binder.go.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from decimal import Decimal
 from functools import partial
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
@@ -133,6 +134,21 @@ class Volumes:
             else:
                 provisions.append(pvc)
         return Plan(node.name, tuple(bindings.values()), tuple(provisions))
+
+    def usage(self, plan: Plan, node: NodeInfo) -> Iterable[tuple[Decimal, Decimal]]:
+        """Return a plan's requested and available bytes for each StorageClass.
+
+        Those of existing PVs count if it binds any, and otherwise the reported capacities.
+        """
+        by_class: dict[str, tuple[Decimal, Decimal]] = {}
+        for volume, pvc in plan.bindings:
+            used, size = by_class.get(name := volumes.class_of(volume), (0, 0))
+            by_class[name] = used + volumes.requested(pvc), size + volumes.capacity(volume)
+        for pvc in () if plan.bindings else plan.provisions:
+            name, requested = volumes.class_of(pvc), volumes.requested(pvc)
+            if (free := self.capacity.free(self.classes[name], requested, node)) is not None:
+                by_class[name] = by_class.get(name, (0, 0))[0] + requested, free
+        return by_class.values()
 
     def bound(self, pod: Pod) -> Iterator[PersistentVolume | None]:
         """Yield the PVs of a pod's bound PVCs; None for a PV that does not exist."""

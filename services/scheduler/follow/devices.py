@@ -1,16 +1,17 @@
-"""Watches ResourceSlices, DeviceClasses and ResourceClaims (DRA)."""
+"""Watches ResourceSlices, DeviceTaintRules, DeviceClasses and ResourceClaims (DRA)."""
 
 from collections.abc import Callable
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
+from pybernetes.api.resource_v1 import DeviceClass, DeviceTaintRule, ResourceClaim, ResourceSlice
 from pybernetes.client.informer import Informers
 from pybernetes.rules import device_claims
 
 from ..core.devices.inventory import Devices
+from ..core.devices.slices import tainted
 from ..core.framework import Change, Wake
 
-DEVICES = (ResourceClaim, DeviceClass, ResourceSlice)
+DEVICES = (ResourceClaim, DeviceClass, ResourceSlice, DeviceTaintRule)
 
 
 def follow_devices(
@@ -50,13 +51,43 @@ def follow_devices(
         elif old is not None:
             devices.remove_class(old)
 
+    informers.of(ResourceClaim).add_handler(on_claim)
+    informers.of(DeviceClass).add_handler(on_class)
+    _follow_slices(informers, devices, wake)
+
+
+def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
+    """Give `devices` each ResourceSlice, with the taints of the DeviceTaintRules."""
+    slices, rules = informers.of(ResourceSlice), informers.of(DeviceTaintRule)
+    slices.add_index("pool name", lambda each: (each.spec.pool.name,))
+    rules.add_index("pool name", _pools_of)
+
+    def update(resource_slice: ResourceSlice) -> None:
+        pools = ("", resource_slice.spec.pool.name)
+        found = [rule for pool in pools for rule in rules.by_index("pool name", pool)]
+        devices.set_slice(tainted(resource_slice, found))
+
     def on_slice(old: ResourceSlice | None, new: ResourceSlice | None) -> None:
         if new is not None:
-            devices.set_slice(new)
+            update(new)
             wake(frozenset({Change.DEVICES}))
         elif old is not None:
             devices.remove_slice(old)
 
-    informers.of(ResourceClaim).add_handler(on_claim)
-    informers.of(DeviceClass).add_handler(on_class)
-    informers.of(ResourceSlice).add_handler(on_slice)
+    def on_rule(old: DeviceTaintRule | None, new: DeviceTaintRule | None) -> None:
+        if old is not None and new is not None and old.spec == new.spec:
+            return
+        for pool in {pool for rule in (old, new) if rule for pool in _pools_of(rule)}:
+            for each in slices.by_index("pool name", pool) if pool else slices.list():
+                update(each)
+        if old is not None:
+            wake(frozenset({Change.DEVICES}))
+
+    slices.add_handler(on_slice)
+    rules.add_handler(on_rule)
+
+
+def _pools_of(rule: DeviceTaintRule) -> tuple[str, ...]:
+    """Return the pool that a rule selects; "" stands for every pool."""
+    selector = rule.spec.device_selector
+    return () if selector is None else (selector.pool or "",)

@@ -82,6 +82,19 @@ def follow_attachments(informers: Informers, attachments: Attachments, wake: Wak
     informers.of(VolumeAttachment).add_handler(on_attachment)
 
 
+def follow_required_drivers(informers: Informers, attachments: Attachments, wake: Wake) -> None:
+    """Sync the CSIDrivers that a pod's node must have."""
+
+    def on_driver(old: CSIDriver | None, new: CSIDriver | None) -> None:
+        if new is not None and new.spec.prevent_pod_scheduling_if_missing:
+            attachments.required.add(new.metadata.name)
+        elif old is not None and old.spec.prevent_pod_scheduling_if_missing:
+            attachments.required.discard(old.metadata.name)
+            wake(frozenset({Change.ATTACHMENTS}))
+
+    informers.of(CSIDriver).add_handler(on_driver)
+
+
 STORAGE_CAPACITY = (CSIDriver, CSIStorageCapacity)
 
 

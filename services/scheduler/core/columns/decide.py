@@ -222,7 +222,8 @@ class Columns:
         """Return the weighted sum of the vectorised scores only."""
         totals = np.zeros(len(rows), np.int64)
         for plugin, weight in profile.scores:
-            if (form := self._form(plugin)) is not None:
+            form = self._form(plugin)
+            if form is not None and not isinstance(form, VolumeBindingForm):  # it scores per node
                 totals += weight * form.scores(pod, self.table, rows)
         return totals
 

@@ -47,13 +47,13 @@ ArrayForm: TypeAlias = ArrayFilter | ArrayScore
 _FORMS: Final[dict[type, Callable[[Any], ArrayForm]]] = {
     BalancedAllocation: BalancedForm,
     DynamicResources: DynamicResourcesForm,
-    ImageLocality: lambda plugin: ImageLocalityForm(plugin.images),
+    ImageLocality: ImageLocalityForm,
     InterPodAffinity: InterPodAffinityForm,
     NodeAffinity: lambda plugin: NodeAffinityForm(plugin.added),
     NodeName: lambda _: NodeNameForm(),
     NodeResourcesFit: lambda plugin: FitForm(plugin, plugin.strategy),
     PodTopologySpread: PodTopologySpreadForm,
-    VolumeBinding: lambda plugin: VolumeBindingForm(plugin.volumes),
+    VolumeBinding: VolumeBindingForm,
 }
 
 

@@ -5,16 +5,15 @@ from functools import partial
 import numpy as np
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
-from ..images import Images
-from ..plugins.image_locality import SIZE_MIN, max_size_of, shares
+from ..plugins.image_locality import SIZE_MIN, ImageLocality, shares
 from .table import Ints, Scores, Table
 
 
 class ImageLocalityForm:
     """The vectorised form of ImageLocality."""
 
-    def __init__(self, images: Images) -> None:
-        self._images = images
+    def __init__(self, plugin: ImageLocality) -> None:
+        self._plugin, self._images = plugin, plugin.images
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by the size of the pod's images that they already have."""
@@ -24,7 +23,7 @@ class ImageLocalityForm:
         for name, share in by_image.items():
             sizes = table.column(("image", name), partial(self._size, name))
             size += (sizes[rows] * share).astype(np.int64)
-        max_size = max_size_of(pod)
+        max_size = self._plugin.max_size_of(pod)
         scores: Ints = (
             SCORE_MAX * (np.clip(size, SIZE_MIN, max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
         )

@@ -5,6 +5,8 @@ from typing import Final
 
 from msgspec import msgpack
 
+from pybernetes.rules.declared_features import required_by
+
 from ..cluster import Cluster
 from ..framework import PodInfo, Profile
 from ..nominations import Nominations
@@ -54,5 +56,6 @@ def _cache_key(pod: PodInfo, profile: Profile) -> Hashable:
         spec.preemption_policy,
         owners,
         sorted(pod.host_ports),
+        required_by(spec),
     )
     return id(profile), pod.alike, pod.priority, _encode((pod.requests, placement, others))

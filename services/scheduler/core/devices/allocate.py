@@ -8,6 +8,7 @@ Source: structured/internal/incubating/allocator_incubating.go.
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 
+from pybernetes.machinery.releases import Release
 from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo, PluginError
@@ -49,13 +50,18 @@ class SearchBudget:
 
 
 def allocate(
-    claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage, budget: SearchBudget
+    claims: Sequence[PendingClaim],
+    node: NodeInfo,
+    pools: Pools,
+    usage: Usage,
+    budget: SearchBudget,
+    release: Release,
 ) -> list[list[AllocatedDevice]] | str:
     """Return the devices for each ResourceClaim, or why the node has none.
 
     Raises AllocationError.
     """
-    search = _Search(claims, node, pools, usage)
+    search = _Search(claims, node, pools, usage, release)
     search.backtracks_left = BACKTRACKS_PER_NODE + budget.backtracks_left
     try:
         return search.chosen.allocated if search.run() else search.failure_reason
@@ -69,8 +75,14 @@ class _Search:
     """The backtracking search on one node."""
 
     def __init__(
-        self, claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage
+        self,
+        claims: Sequence[PendingClaim],
+        node: NodeInfo,
+        pools: Pools,
+        usage: Usage,
+        release: Release,
     ) -> None:
+        self._release = release
         self._claims = claims
         self._node = node
         self._usage = usage
@@ -206,11 +218,9 @@ class _Search:
             for part in parts:
                 for each in part.selected(class_request.selectors, self._node):
                     candidate = self._checked(claim, class_request, each)
-                    used = self._usage.consumed(candidate.id) or {}
-                    if (
-                        capacity.consumption(candidate.device, class_request.capacity, used)
-                        is not None
-                    ):
+                    # A device that is full belongs to "all" too, and so fails the request.
+                    needs = capacity.consumption(candidate.device, class_request.capacity, {})
+                    if needs is not None:
                         yield candidate
 
     def _checked(
@@ -221,7 +231,7 @@ class _Search:
             return candidate
         name = class_request.device_class.metadata.name
         source = f"class {name}" if candidate.is_of_class else f"claim {self._claims[claim].key}"
-        raise AllocationError(f"{source}: {candidate.text}")
+        raise AllocationError(f"{source}: {candidate.text(self._release)}")
 
     def _equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
         """Return a key that is equal for free devices that are interchangeable in this search."""

@@ -27,6 +27,8 @@ def consumption(
             capacity.value
         ):
             return None
+        if quantity.parse(amount) < 0:  # it would let other claims overbook the device
+            return None
         amounts[name] = amount
     return amounts
 
@@ -43,9 +45,8 @@ def _rounded(requested: str | None, capacity: DeviceCapacity) -> str:
         minimum = quantity.parse(policy.valid_range.min)
         if amount <= minimum:
             return policy.valid_range.min
-        if policy.valid_range.step is None:
+        if (step := quantity.value(policy.valid_range.step or "0")) <= 0:
             return requested
-        step = quantity.value(policy.valid_range.step)
         steps = -((int(minimum) - quantity.value(requested)) // step)
         return quantity.format_like(minimum + steps * step, policy.valid_range.min)
     sufficient = (each for each in policy.valid_values if amount <= quantity.parse(each))
@@ -60,6 +61,7 @@ def _is_allowed(amount: str, policy: CapacityRequestPolicy | None) -> bool:
         if allowed.max is not None and value > quantity.parse(allowed.max):
             return False
         minimum = quantity.value(allowed.min or "0")
-        return allowed.step is None or not (int(value) - minimum) % quantity.value(allowed.step)
+        step = quantity.value(allowed.step or "0")  # a stored slice may have a step of 0
+        return step <= 0 or not (int(value) - minimum) % step
     values = policy.valid_values
     return not values or any(value == quantity.parse(each) for each in values)

@@ -14,6 +14,7 @@ from pybernetes.api.resource_v1 import (
     ResourceClaim,
     ResourceSlice,
 )
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.rules import device_claims
 
 from ..framework import NodeInfo, PodInfo
@@ -36,7 +37,8 @@ NOT_AVAILABLE = "resourceclaim not available on the node"
 class Devices:
     """All ResourceClaims, DeviceClasses and ResourceSlices, updated by watch events."""
 
-    def __init__(self) -> None:
+    def __init__(self, release: Release = DEFAULT) -> None:
+        self._release = release
         self.claims: dict[str, ResourceClaim] = {}
         """ResourceClaims by namespace/name."""
         self.classes: dict[str, DeviceClass] = {}
@@ -163,7 +165,9 @@ class Devices:
         """Allocate devices on a node for all unallocated ResourceClaims, or return the failure."""
         allocations: list[list[AllocatedDevice]] | str = []
         if pending := needs.at(node):
-            allocations = allocate(pending, node, self._pools, self._usage, needs.budget)
+            allocations = allocate(
+                pending, node, self._pools, self._usage, needs.budget, self._release
+            )
         if not isinstance(allocations, str) and not all(
             is_available_on(each, node) for each in needs.allocated
         ):
@@ -177,7 +181,8 @@ class Devices:
         if isinstance(needs, str) or isinstance(allocations, str):
             raise ValueError(f"{node.name} cannot run {info.uid}: {allocations}")
         for each, allocated in zip(needs.at(node), allocations, strict=True):
-            uid, result = each.claim.metadata.uid, allocation(each.claim, allocated, node.name)
+            uid = each.claim.metadata.uid
+            result = allocation(each.claim, allocated, node.name, self._release)
             self._assumed[uid] = info.uid, result
             self._count(uid, result)
             if each.mappings:

@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Sequence
 from uuid import UUID, uuid5
 
+from msgspec.structs import replace
+
 from pybernetes.api.core_v1 import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
 from pybernetes.api.resource_v1 import (
     AllocatedDeviceStatus,
@@ -12,6 +14,7 @@ from pybernetes.api.resource_v1 import (
     DeviceRequestAllocationResult,
     ResourceClaim,
 )
+from pybernetes.machinery.releases import Release
 
 from .chosen import AllocatedDevice
 
@@ -20,13 +23,19 @@ _SHARES = UUID("0f0b8f0e-6f5c-4c39-9a7c-5ad9a3c4d0de")
 
 
 def allocation(
-    claim: ResourceClaim, allocated: Sequence[AllocatedDevice], node: str
+    claim: ResourceClaim, allocated: Sequence[AllocatedDevice], node: str, release: Release
 ) -> AllocationResult:
     """Build the AllocationResult for devices allocated on a node."""
+    configs = (*_class_configs(allocated), *_claim_configs(claim, allocated))
+    if not release.disables("1.37"):  # no requests mean all
+        configs = tuple(
+            replace(x, requests=()) if all(y.request.is_among(x.requests) for y in allocated) else x
+            for x in configs
+        )
     return AllocationResult(
         devices=DeviceAllocationResult(
             results=tuple(_result(claim, number, each) for number, each in enumerate(allocated)),
-            config=(*_class_configs(allocated), *_claim_configs(claim, allocated)),
+            config=configs,
         ),
         node_selector=_selector(allocated, node),
     )

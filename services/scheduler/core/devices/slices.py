@@ -2,9 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from pybernetes.api.core_v1 import NodeSelector
-from pybernetes.api.resource_v1 import Device, ResourceSlice, ResourceSliceSpec
+from pybernetes.api.resource_v1 import Device, DeviceTaintRule, ResourceSlice, ResourceSliceSpec
+from pybernetes.machinery.releases import Release
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.device_taints import taints_of
 
 from ..framework import NodeInfo
 from ..selectors import matches
@@ -13,6 +17,10 @@ from .usage import DeviceId, Usage
 
 SELECTORS_MAX = 64
 """Maximum number of selector sets whose results a slice caches."""
+_OPTIONAL_HINT = (
+    ". consider using CEL optional chaining (.? followed by orValue())"
+    " or guarding the check with has() for optional fields"
+)
 
 NodeSelection = tuple[str | None, bool | None, NodeSelector | None]
 """The nodeName, allNodes and nodeSelector of a slice or device."""
@@ -40,7 +48,15 @@ class SelectorError:
     candidate: Candidate
     is_of_class: bool
     """Whether the selector is the DeviceClass's rather than the ResourceClaim's."""
-    text: str
+    index: int
+    error: str
+
+    def text(self, release: Release) -> str:
+        """Return the message, which names the device from 1.37 on."""
+        if release.disables("1.37") or not self.error.startswith("CEL runtime error"):
+            return f"selector #{self.index}: {self.error}"
+        hint = _OPTIONAL_HINT if "no such key:" in self.error else ""
+        return f"selector #{self.index} on device {'/'.join(self.candidate.id)}: {self.error}{hint}"
 
 
 class Slice:
@@ -126,6 +142,20 @@ class Part:
         return [each for each in candidates if reaches(_candidate(each).node_selection, node)]
 
 
+def tainted(resource_slice: ResourceSlice, rules: Sequence[DeviceTaintRule]) -> ResourceSlice:
+    """Return a slice whose devices also have the taints of the rules that select them."""
+    if not rules:
+        return resource_slice
+    spec = resource_slice.spec
+    devices = tuple(
+        replace(
+            each, taints=taints_of((spec.driver, spec.pool.name, each.name), each.taints, rules)
+        )
+        for each in spec.devices
+    )
+    return replace(resource_slice, spec=replace(spec, devices=devices))
+
+
 def reaches(node_selection: NodeSelection, node: NodeInfo) -> bool:
     """Whether a node selection includes a node."""
     name, is_everywhere, selector = node_selection
@@ -163,11 +193,7 @@ def _evaluate(candidate: Candidate, selectors: Selectors) -> bool | SelectorErro
                 if not cel.selects(expression, device):
                     return False
             except CompileError as error:
-                return SelectorError(
-                    candidate, is_of_class, f"selector #{index}: CEL compile error: {error}"
-                )
+                return SelectorError(candidate, is_of_class, index, f"CEL compile error: {error}")
             except (EvaluationError, CostExceeded) as error:
-                return SelectorError(
-                    candidate, is_of_class, f"selector #{index}: CEL runtime error: {error}"
-                )
+                return SelectorError(candidate, is_of_class, index, f"CEL runtime error: {error}")
     return True

@@ -5,6 +5,8 @@ Source: kube-scheduler plugin of the same name.
 
 from collections.abc import Mapping
 
+from pybernetes.machinery.releases import DEFAULT, Release
+
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..images import Images
 
@@ -20,7 +22,8 @@ class ImageLocality:
 
     name = "ImageLocality"
 
-    def __init__(self, images: Images) -> None:
+    def __init__(self, images: Images, release: Release = DEFAULT) -> None:
+        self._counts_volumes = not release.disables("1.37")
         self.images = images
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
@@ -28,11 +31,17 @@ class ImageLocality:
             int(self.images.size_on(node.name, name) * share)
             for name, share in shares(pod, self.images).items()
         )
-        max_size = max_size_of(pod)
+        max_size = self.max_size_of(pod)
         return SCORE_MAX * (min(max(size, SIZE_MIN), max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
+
+    def max_size_of(self, pod: PodInfo) -> int:
+        """Return the total image size at which a pod's score reaches its maximum."""
+        spec = pod.pod.spec
+        volumes = sum(x.image is not None for x in spec.volumes) if self._counts_volumes else 0
+        return SIZE_MAX * (len(spec.init_containers) + len(spec.containers) + volumes)
 
 
 def shares(pod: PodInfo, images: Images) -> dict[str, float]:
@@ -48,11 +57,6 @@ def shares(pod: PodInfo, images: Images) -> dict[str, float]:
         if share := images.share_with(name):
             by_image[name] = by_image.get(name, 0) + share
     return by_image
-
-
-def max_size_of(pod: PodInfo) -> int:
-    """Return the total image size at which a pod's score reaches its maximum."""
-    return SIZE_MAX * (len(pod.pod.spec.init_containers) + len(pod.pod.spec.containers))
 
 
 def _tagged(image: str) -> str:

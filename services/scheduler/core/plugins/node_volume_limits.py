@@ -27,8 +27,15 @@ class NodeVolumeLimits:
         self._attachments = attachments
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        limits = self._attachments.limits_of(node.name) if pod.claims else {}
-        requested = self._volumes.drivers_of(pod.pod) if limits else {}
+        if not pod.claims:
+            return None
+        limits = self._attachments.limits_of(node.name)
+        requested = (
+            self._volumes.drivers_of(pod.pod) if limits or self._attachments.required else {}
+        )
+        for driver in requested.values():
+            if self._attachments.lacks(node.name, driver):
+                return Rejection(self.name, (f"{driver} CSI driver is not installed on the node",))
         if limits.keys().isdisjoint(requested.values()):
             return None
         attached = self._volumes.drivers_by_name(self._attachments.volumes_at(node.name))

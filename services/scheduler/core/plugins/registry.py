@@ -18,6 +18,7 @@ from .dynamic_resources import DynamicResources
 from .image_locality import ImageLocality
 from .inter_pod_affinity import InterPodAffinity
 from .node_affinity import NodeAffinity
+from .node_declared_features import NodeDeclaredFeatures
 from .node_name import NodeName
 from .node_ports import NodePorts
 from .node_resources import NodeResourcesFit
@@ -40,6 +41,7 @@ DEFAULTS: Final = tuple(
         *(("VolumeZone", 0), ("PodTopologySpread", 2), ("InterPodAffinity", 2)),
         *(("DynamicResources", 2), ("DefaultPreemption", 0)),
         *(("NodeResourcesBalancedAllocation", 1), ("ImageLocality", 1), ("DefaultBinder", 0)),
+        ("NodeDeclaredFeatures", 0),
     )
 )
 
@@ -68,6 +70,7 @@ POINTS: Final[Mapping[str, str]] = {
     "NodeResourcesBalancedAllocation": _SCORES,
     "ImageLocality": "score",
     "DefaultBinder": "bind",
+    "NodeDeclaredFeatures": _FILTERS,
 }
 """The extension points of the in-tree plugins; not all of them need a method here."""
 
@@ -133,6 +136,7 @@ def profile_of(
             (plugins[name], weight)
             for name, weight in at("score").items()
             if hasattr(plugins.get(name), METHODS["score"])
+            and not (name == VolumeBinding.name and release.disables("StorageCapacityScoring"))
         ),
         name=settings.scheduler_name or DEFAULT_NAME,
         preemption=settings.args_of(args.DefaultPreemptionArgs)
@@ -145,6 +149,7 @@ def profile_of(
         deallocates="DynamicResources" in at("post_filter")
         and not release.disables("DynamicResourceAllocation"),
         nominates_waiting=release.minor >= NOMINATES_WAITING_SINCE,
+        release=release,
     )
 
 
@@ -161,7 +166,7 @@ def _built_in(
         ),
         VolumeRestrictions(cluster),
         NodeVolumeLimits(cluster.volumes, cluster.attachments),
-        VolumeBinding(cluster.volumes),
+        VolumeBinding(cluster.volumes, args_of(args.VolumeBindingArgs)),
         VolumeZone(cluster.volumes),
         PodTopologySpread(cluster, args_of(args.PodTopologySpreadArgs)),
         InterPodAffinity(cluster.counts, args_of(args.InterPodAffinityArgs)),
@@ -169,7 +174,8 @@ def _built_in(
         BalancedAllocation(
             args_of(args.NodeResourcesBalancedAllocationArgs), release, devices.count
         ),
-        ImageLocality(cluster.images),
+        ImageLocality(cluster.images, release),
+        *(() if release.disables(NodeDeclaredFeatures.name) else (NodeDeclaredFeatures(),)),
     )
     return {each.name: each for each in plugins}
 

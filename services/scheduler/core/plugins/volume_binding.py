@@ -3,10 +3,16 @@
 Source: kube-scheduler plugin of the same name.
 """
 
+from collections.abc import Mapping
+
 from ..framework import Change, NodeInfo, PodInfo, Rejection
+from ..settings.arguments import Point, VolumeBindingArgs
 from ..volumes import NO_VOLUME, NODE_CONFLICT, Volumes
+from .node_resources import interpolate
 
 NAME = "VolumeBinding"
+MOST_FREE = (Point(0, 10), Point(100, 0))
+"""The default shape."""
 
 
 class VolumeBinding:
@@ -20,8 +26,9 @@ class VolumeBinding:
         }
     )
 
-    def __init__(self, volumes: Volumes) -> None:
+    def __init__(self, volumes: Volumes, args: VolumeBindingArgs | None = None) -> None:
         self.volumes = volumes
+        self._shape = (args and args.shape) or MOST_FREE
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
         if not pod.claims:
@@ -40,3 +47,17 @@ class VolumeBinding:
             unbound = self.volumes.plan_unbound(pod.pod, node)
             reasons += [unbound] if isinstance(unbound, str) else []
         return Rejection(self.name, tuple(reasons), is_final=True)
+
+    def score(self, pod: PodInfo, node: NodeInfo) -> int:
+        """Return the average over StorageClasses of the score for the share that the pod uses."""
+        plan = self.volumes.plan_unbound(pod.pod, node) if pod.claims else ""
+        if isinstance(plan, str):
+            return 0
+        scores = [
+            interpolate(self._shape, min(100, int(100 * used // size)) if size else 100)
+            for used, size in self.volumes.usage(plan, node)
+        ]
+        return (2 * sum(scores) + len(scores)) // (2 * len(scores)) if scores else 0
+
+    def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
+        return scores

@@ -20,7 +20,6 @@ from .part import FieldErrors, Part, forbidden, invalid, within
 
 ACTIONS: Final = ("DoNotSchedule", "ScheduleAnyway")
 OPERATORS: Final = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
-GATE_OFF: Final = "this field requires a feature gate that is not supported"
 WEIGHT_MAX: Final = 100
 
 
@@ -249,7 +248,7 @@ class DefaultPreemptionArgs(Arguments, frozen=True):
 
 
 class VolumeBindingArgs(Arguments, frozen=True):
-    """How long a pod waits for its volumes before another node is tried."""
+    """How long a pod waits for its volumes before another node is tried, and how nodes score."""
 
     bind_timeout_seconds: int = 600
     shape: tuple[Point, ...] | None = None
@@ -258,8 +257,8 @@ class VolumeBindingArgs(Arguments, frozen=True):
         if self.bind_timeout_seconds < 0:
             detail = "invalid BindTimeoutSeconds, should not be a negative value"
             yield invalid(f"{path}.bindTimeoutSeconds", self.bind_timeout_seconds, detail)
-        if self.shape is not None:
-            yield forbidden(f"{path}.shape", GATE_OFF)
+        if self.shape:
+            yield from Ratio(self.shape).validate(path)
 
 
 class DynamicResourcesArgs(Arguments, frozen=True):

@@ -11,10 +11,11 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.schema.validate import duplicate, required
 
 from ..queue import BACKOFF, Backoff
-from .arguments import ARGUMENTS, Arguments
+from .arguments import ARGUMENTS, Arguments, VolumeBindingArgs
 from .extenders import Extender, validate_extenders
 from .part import FieldErrors, Part, decode, forbidden, invalid
 from .plugins import REMOVED, Plugins
@@ -78,7 +79,7 @@ class _File(Part, frozen=True):
     pod_max_backoff_seconds: int | None = None
 
 
-def settings_of(tree: Any) -> tuple[Settings, tuple[str, ...]]:
+def settings_of(tree: Any, release: Release = DEFAULT) -> tuple[Settings, tuple[str, ...]]:
     """Return a file's settings, and its ignored fields.
 
     Raises ValueError with the path of each invalid field.
@@ -96,7 +97,7 @@ def settings_of(tree: Any) -> tuple[Settings, tuple[str, ...]]:
         file.extenders,
         _backoff_of(file),
     )
-    causes = [*_backoff_errors(file), *_profile_errors(profiles, settings)]
+    causes = [*_backoff_errors(file), *_profile_errors(profiles, settings, release)]
     causes += validate_extenders("extenders", file.extenders)
     ignored += tuple(_unused_arguments(profiles))
     if causes:
@@ -140,7 +141,9 @@ def _backoff_errors(file: _File) -> FieldErrors:
         yield invalid("podMaxBackoffSeconds", longest_s, detail)
 
 
-def _profile_errors(profiles: tuple[_Profile, ...], settings: Settings) -> FieldErrors:
+def _profile_errors(
+    profiles: tuple[_Profile, ...], settings: Settings, release: Release
+) -> FieldErrors:
     names = set()
     for index, (raw, profile) in enumerate(zip(profiles, settings.profiles, strict=True)):
         path = f"profiles[{index}]"
@@ -152,10 +155,12 @@ def _profile_errors(profiles: tuple[_Profile, ...], settings: Settings) -> Field
         yield from raw.plugins.validate(f"{path}.plugins")
         if raw.plugins.queue_sort != profiles[0].plugins.queue_sort:
             yield forbidden(f"{path}.plugins.queueSort", "must be the same for all profiles")
-        yield from _argument_errors(raw, profile, f"{path}.pluginConfig")
+        yield from _argument_errors(raw, profile, f"{path}.pluginConfig", release)
 
 
-def _argument_errors(raw: _Profile, profile: ProfileSettings, path: str) -> FieldErrors:
+def _argument_errors(
+    raw: _Profile, profile: ProfileSettings, path: str, release: Release
+) -> FieldErrors:
     seen = set()
     for index, each in enumerate(raw.plugin_config):
         if each.name in seen:
@@ -168,3 +173,7 @@ def _argument_errors(raw: _Profile, profile: ProfileSettings, path: str) -> Fiel
             if args.kind not in ("", kind):
                 yield invalid(f"{path}[{index}].args.kind", args.kind, f"must be {kind}")
             yield from args.validate(f"{path}[{index}].args")
+        has_shape = isinstance(args, VolumeBindingArgs) and args.shape is not None
+        if has_shape and release.disables("StorageCapacityScoring"):
+            detail = "requires the feature gate StorageCapacityScoring"
+            yield forbidden(f"{path}[{index}].args.shape", detail)
