@@ -121,10 +121,10 @@ async def start(
     note = _webhook_events(config, bootstrap, clock, tasks)
     served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted, note)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers, note)
-    authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry = Registry(transactor, clock, ids, admission, *rules)
+    authorizers, chain = _access_control(config, caches, hooks, lambda: registry, resources, tasks)
+    registry = Registry(transactor, clock, ids, chain, *rules)
     _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
-    templates = TemplateCache(transactor, admission, clock, ids)
+    templates = TemplateCache(transactor, chain, clock, ids)
     identity = identity_of(
         config, served, reader, registry, authorizers, SystemClock(), ids, tls, resources
     )
@@ -312,6 +312,7 @@ def _access_control(
     webhooks: WebhookSettings,
     registry: Callable[[], Registry],
     closing: AsyncExitStack,
+    tasks: asyncio.TaskGroup,
 ) -> tuple[Authorizers, Chain]:
     """Build the authorizers and the admission chain."""
     rbac = Rbac(caches)
@@ -330,7 +331,10 @@ def _access_control(
         make_namespace=lambda name: make_namespace(webhooks.resources, registry(), name),
         webhooks=webhooks,
         policies=PolicySettings(
-            objects=caches, resources=webhooks.resources, authorizers=lambda: authorizers
+            objects=caches,
+            resources=webhooks.resources,
+            authorizers=lambda: authorizers,
+            manifests=webhooks.manifests,
         ),
         authorizers=authorizers,
         rbac=rbac,
@@ -341,6 +345,8 @@ def _access_control(
     for configurations in (MUTATING, VALIDATING, *POLICIES):
         caches.of(configurations).listen(chain.forget)
     webhooks.resources.custom.listeners.append(lambda before, after: chain.forget())
+    webhooks.manifests.listeners.append(chain.forget)
+    optional.admission_manifests(settings, tasks)
     return authorizers, chain
 
 

@@ -9,6 +9,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.logs import get_logger
 
+from .admission.settings import Settings
 from .config import Config
 from .controllers.flow_control import ConfigController
 from .controllers.housekeeping import restarted_on_error
@@ -39,6 +40,16 @@ def vault(
     if config.encryption_provider_config_automatic_reload:
         tasks.create_task(settings.follow(file, transformer), name="encryption")
     return transformer
+
+
+def admission_manifests(settings: Settings, tasks: asyncio.TaskGroup) -> None:
+    """Load and follow each enabled plugin's `staticManifestsDir`. Raises ValueError."""
+    for plugin, configuration in settings.configurations.items():
+        if plugin in settings.enabled and configuration.get("staticManifestsDir"):
+            from .admission.manifest_files import ManifestDirectory
+
+            directory = ManifestDirectory(plugin, configuration, settings.webhooks)
+            tasks.create_task(directory.follow(), name=f"manifests-{plugin}")
 
 
 def auditor(

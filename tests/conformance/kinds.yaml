@@ -78,6 +78,17 @@ batch/v1/jobs:
 certificates.k8s.io/v1/certificatesigningrequests:
   cluster: true
   spec: {request: $request, signerName: example.com/signer, usages: [client auth]}
+certificates.k8s.io/v1/clustertrustbundles: {cluster: true, spec: {trustBundle: $bundle}}
+certificates.k8s.io/v1/podcertificaterequests:
+  spec:
+    signerName: example.com/signer
+    podName: web
+    podUID: uid-1
+    serviceAccountName: default
+    serviceAccountUID: uid-2
+    nodeName: node-$n
+    nodeUID: uid-3
+    stubPKCS10Request: $stub
 coordination.k8s.io/v1/leases:
   spec:
     holderIdentity: one
@@ -150,6 +161,10 @@ resource.k8s.io/v1/resourceslices:
     nodeName: node-$n
     pool: {name: node-$n, generation: 1, resourceSliceCount: 1}
     devices: [{name: gpu-0}]
+resource.k8s.io/v1/devicetaintrules:
+  cluster: true
+  spec: {deviceSelector: {driver: gpu.example.com}, taint: {key: broken, effect: NoSchedule}}
+storagemigration.k8s.io/v1/storageversionmigrations: {cluster: true, spec: {resource: {group: apps, resource: deployments}}}
 scheduling.k8s.io/v1/priorityclasses: {cluster: true, value: 100$n, description: of no weight}
 storage.k8s.io/v1/csidrivers: {cluster: true, spec: {attachRequired: false, podInfoOnMount: true}}
 storage.k8s.io/v1/csinodes: {cluster: true, spec: {drivers: [{name: csi.example.com, nodeID: node-$n}]}}

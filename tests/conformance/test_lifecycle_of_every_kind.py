@@ -4,11 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.machinery.releases import NEWEST
 from tests.support.api_session import STRATEGIC, ApiSession, names_of
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.sample_kinds import SampleKind, sample_kinds
 
-KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
+KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml", NEWEST)
 VERBS = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"]
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 METADATA = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io"

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from pybernetes.machinery.releases import NEWEST
 from tests.support.api_session import (
     APPLY,
     JSON_PATCH,
@@ -14,7 +15,7 @@ from tests.support.api_session import (
 )
 from tests.support.sample_kinds import SampleKind, sample_kinds
 
-KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
+KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml", NEWEST)
 STRICT = "fieldValidation=Strict"
 
 

@@ -6,10 +6,11 @@ from typing import Any
 
 import pytest
 
+from pybernetes.machinery.releases import NEWEST
 from tests.support.api_session import APPLY, JSON_PATCH, MERGE, STRATEGIC, ApiSession
 from tests.support.sample_kinds import sample_kinds
 
-KINDS = {kind.resource: kind for kind in sample_kinds(Path(__file__).parent / "kinds.yaml")}
+KINDS = {kind.resource: kind for kind in sample_kinds(Path(__file__).parent / "kinds.yaml", NEWEST)}
 
 
 def condition(kind: str, **more: Any) -> dict[str, Any]:
@@ -119,6 +120,12 @@ STATUSES: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
             "reservedFor": [{"resource": "pods", "name": "web", "uid": "1"}],
         },
     ),
+    "certificates.k8s.io/v1/podcertificaterequests": (condition("Denied"),) * 2,  # it is final
+    "resource.k8s.io/v1/devicetaintrules": (condition("Told"), condition("Told", message="again")),
+    "storagemigration.k8s.io/v1/storageversionmigrations": (
+        {"resourceVersion": "7", **condition("Running")},
+        condition("Succeeded"),
+    ),
     "storage.k8s.io/v1/volumeattachments": (
         {"attached": True},
         {"attached": False, "attachError": {"message": "by a test"}},
@@ -141,7 +148,10 @@ IGNORES_METADATA = {
     "flowcontrol.apiserver.k8s.io/v1/flowschemas",
     "flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations",
     "networking.k8s.io/v1/servicecidrs",
+    "certificates.k8s.io/v1/podcertificaterequests",
+    "resource.k8s.io/v1/devicetaintrules",
     "resource.k8s.io/v1/resourceclaims",
+    "storagemigration.k8s.io/v1/storageversionmigrations",
     "storage.k8s.io/v1/volumeattachments",
     "apiregistration.k8s.io/v1/apiservices",
 }

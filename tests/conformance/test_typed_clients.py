@@ -5,13 +5,14 @@ from typing import Any
 
 import pytest
 
+from pybernetes.machinery.releases import NEWEST
 from pybernetes.schema import nulls, scheme
 from tests.support.api_session import MERGE, SERVER_CONDITIONS, ApiSession
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.kube_messages import decode_body, encode_body
 from tests.support.sample_kinds import SampleKind, sample_kinds
 
-KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
+KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml", NEWEST)
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 ORPHAN = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Orphan"}
 

@@ -5,6 +5,7 @@ Source: Kubernetes API conventions, "Resources"
 
 import base64
 import functools
+import json
 from pathlib import Path
 from string import Template
 from typing import Any
@@ -15,7 +16,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
+from tests.support.signer_objects import certificate, stub_request
 
 
 @dataclass(frozen=True)
@@ -46,6 +49,10 @@ class SampleKind:
         """The collection path across all namespaces."""
         return f"{self.root}/{self.plural}"
 
+    def is_in(self, release: Release) -> bool:
+        """Return whether a release serves it."""
+        return release.serves(self.group_version.rpartition("/")[0], self.plural)
+
     def collection(self, namespace: str) -> str:
         """Return the collection path, within the namespace if the kind is namespaced."""
         scope = f"namespaces/{namespace}/" if self.namespaced else ""
@@ -53,7 +60,7 @@ class SampleKind:
 
     def make(self, number: int, namespace: str, **labels: str) -> dict[str, Any]:
         """Return a valid manifest."""
-        variables = {"n": str(number), "namespace": namespace, "request": certificate_request()}
+        variables = {"n": str(number), "namespace": namespace, **_credentials()}
         tree: dict[str, Any] = yaml.load(
             Template(self.template).substitute(variables), yaml.CSafeLoader
         )
@@ -64,15 +71,22 @@ class SampleKind:
         return {**tree, "metadata": metadata}
 
 
-def sample_kinds(path: Path) -> list[SampleKind]:
-    """Load the templates; `cluster: true` marks a cluster-scoped kind."""
+def sample_kinds(path: Path, release: Release = DEFAULT) -> list[SampleKind]:
+    """Load the templates of a release's kinds; `cluster: true` marks a cluster-scoped kind."""
     trees: dict[str, Any] = yaml.load(path.read_text(), yaml.CSafeLoader)
-    return [
+    kinds = [
         SampleKind(
             resource, namespaced=not tree.pop("cluster", False), template=yaml.safe_dump(tree)
         )
         for resource, tree in trees.items()
     ]
+    return [kind for kind in kinds if kind.is_in(release)]
+
+
+@functools.cache
+def _credentials() -> dict[str, str]:
+    bundle = json.dumps(certificate())
+    return {"request": certificate_request(), "stub": stub_request(), "bundle": bundle}
 
 
 @functools.cache

@@ -46,8 +46,8 @@ class ValidatingAdmissionPolicy:
 
     def __init__(self, settings: PolicySettings) -> None:
         self._settings = settings
-        self._policies = Summary(settings.objects, VALIDATING, _listed)
-        self._bindings = Summary(settings.objects, VALIDATING_BINDINGS, _listed)
+        self._policies = Summary(settings.objects, VALIDATING, _listed, settings.manifests)
+        self._bindings = Summary(settings.objects, VALIDATING_BINDINGS, _listed, settings.manifests)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Match requests against the constraints of the bound policies."""
@@ -76,8 +76,8 @@ class MutatingAdmissionPolicy:
 
     def __init__(self, settings: PolicySettings) -> None:
         self._settings = settings
-        self._policies = Summary(settings.objects, MUTATING, _listed)
-        self._bindings = Summary(settings.objects, MUTATING_BINDINGS, _listed)
+        self._policies = Summary(settings.objects, MUTATING, _listed, settings.manifests)
+        self._bindings = Summary(settings.objects, MUTATING_BINDINGS, _listed, settings.manifests)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Match non-delete requests against the constraints of the bound policies."""

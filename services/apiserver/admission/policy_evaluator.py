@@ -21,6 +21,7 @@ from .policy_matching import Case, Cases, refusal, unconfigured
 
 _CODES: Final = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
 _FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
+AUDITED_FAILURES_MAX: Final = 50
 
 
 class PolicyEvaluator(Cases[ValidatingPolicy]):
@@ -34,6 +35,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
         common: Json | None = None
         denied: list[tuple[Case[ValidatingPolicy], Denial]] = []
         annotations: dict[str, dict[str, None]] = {}
+        audited: list[Json] = []
         async for case in self.of(attributes):
             if case.fault:
                 if not case.hook.ignores_faults:
@@ -44,17 +46,19 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
             values, policy = await self.variables(case, attributes, common), case.hook.policy
             result = await run_decision(partial(policy.evaluate, values))
             for denial in result.denials:
-                denied += self._apply_actions(case, denial)
+                denied += self._apply_actions(case, denial, audited)
             denied += [(case, fault) for fault in result.faults]
             for key, value in result.annotations:
                 annotations.setdefault(f"{case.hook.name}/{key}", {})[value] = None
         for key, texts in annotations.items():
             request_notes.annotate(key, ", ".join(texts))
+        if audited:
+            request_notes.annotate(_FAILURE, orjson.dumps(audited[:AUDITED_FAILURES_MAX]).decode())
         if denied:
             raise _denial(attributes, *denied[0])
 
     def _apply_actions(
-        self, case: Case[ValidatingPolicy], denial: Denial
+        self, case: Case[ValidatingPolicy], denial: Denial, audited: list[Json]
     ) -> Iterator[tuple[Case[ValidatingPolicy], Denial]]:
         """Apply the binding's validationActions to a failed validation; yield the denials."""
         binding, name = case.binding, case.hook.name
@@ -75,7 +79,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
                     "expressionIndex": denial.index,
                     "validationActions": binding.actions,
                 }
-                request_notes.annotate(_FAILURE, orjson.dumps([failure]).decode())
+                audited.append(failure)
 
 
 def _denial(attributes: Attributes, case: Case[Any], denial: Denial) -> Quoted:

@@ -1,12 +1,13 @@
 """The dependencies of the admission policy plugins."""
 
 from collections.abc import Callable
+from dataclasses import field
 
 from pybernetes.primitives.dataclass import dataclass
 
 from ..auth.authz import Authorizers
 from ..core.served_resources import ServedResources
-from .summary import Objects
+from .summary import Manifests, Objects
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -17,3 +18,4 @@ class PolicySettings:
     resources: ServedResources
     authorizers: Callable[[], Authorizers]
     """Returns the authorizers for CEL checks; available once the server is serving."""
+    manifests: Manifests = field(default_factory=Manifests)

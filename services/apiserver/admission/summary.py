@@ -1,6 +1,7 @@
 """A value computed from all objects of a resource, cached until one of them changes."""
 
 from collections.abc import Callable, Iterable
+from itertools import chain
 from typing import Generic, Protocol, TypeVar
 
 from pybernetes.machinery.resource import Json, Resource
@@ -24,12 +25,33 @@ class Objects(Protocol):
         ...
 
 
+class Manifests:
+    """The admission webhooks and policies from manifest files, which the API does not show."""
+
+    def __init__(self) -> None:
+        self.objects: dict[Resource, list[Json]] = {}
+        self.listeners: list[Callable[[], None]] = []
+
+    def replace(self, objects: dict[Resource, list[Json]]) -> None:
+        """Replace the objects of some resources, and tell the listeners."""
+        self.objects |= objects
+        for listener in self.listeners:
+            listener()
+
+
 class Summary(Generic[T]):
-    """A lazily computed value over all objects of a resource."""
+    """A lazily computed value over all objects of a resource; those of manifests come first."""
 
     def __init__(
-        self, objects: Objects, resource: Resource, compute: Callable[[Iterable[Json]], T]
+        self,
+        objects: Objects,
+        resource: Resource,
+        compute: Callable[[Iterable[Json]], T],
+        manifests: Manifests | None = None,
     ) -> None:
+        self._resource = resource
+        self._manifests = manifests or Manifests()
+        self._manifests.listeners.append(self.forget)
         self._cache = objects.of(resource)
         self._prefix = paths.prefix(resource)
         self._compute = compute
@@ -42,7 +64,8 @@ class Summary(Generic[T]):
         """Return the current value, computing it if needed."""
         if not self._cached:
             entries = self._cache.select(self._prefix, Selection())
-            self._cached.append(self._compute(entry.tree() for entry in entries))
+            static = self._manifests.objects.get(self._resource, ())
+            self._cached.append(self._compute(chain(static, (each.tree() for each in entries))))
         return self._cached[0]
 
     def forget(self) -> None:

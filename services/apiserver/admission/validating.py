@@ -48,6 +48,10 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
     yield DeviceAdmins(caches)
     yield ResourceClaimStatus(settings.authorizers)
     yield RoleEscalation(settings.authorizers, settings.rbac)
+    if not settings.policies.resources.release.disables("ManifestBasedAdmissionControlConfig"):
+        from .reserved_names import ReservedNames
+
+        yield ReservedNames()
     yield PolicyParamAccess(caches, settings.authorizers, settings.policies.resources)
     if "NamespaceExists" in enabled:
         from .namespace_presence import NamespaceExists

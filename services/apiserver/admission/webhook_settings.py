@@ -11,7 +11,7 @@ from ..auth.authz import Authorizers
 from ..backends.webhooks.client import Webhooks
 from ..core.served_resources import ServedResources
 from ..core.webhooks.outcomes import Record
-from .summary import Objects
+from .summary import Manifests, Objects
 from .webhook_metrics import WebhookMetrics
 
 
@@ -28,3 +28,4 @@ class WebhookSettings:
     """Returns the authorizers for match conditions; available once the server is serving."""
     record: Record
     metrics: WebhookMetrics = field(default_factory=WebhookMetrics)
+    manifests: Manifests = field(default_factory=Manifests)

@@ -55,7 +55,7 @@ class _Webhooks:
         self._settings = settings
         self._stage = stage
         self._configurations = settings.objects.of(configurations)
-        self._hooks = Summary(settings.objects, configurations, self._read)
+        self._hooks = Summary(settings.objects, configurations, self._read, settings.manifests)
         settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:

@@ -69,6 +69,7 @@ ALWAYS: Final = frozenset(
         "NetworkPolicyEnforcement",
         "PodCertificateSigning",
         "PolicyParamAccess",
+        "ReservedNames",
         "ResourceClaimStatus",
         "RoleEscalation",
     }

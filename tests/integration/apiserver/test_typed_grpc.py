@@ -10,6 +10,7 @@ import grpc
 import pytest
 from grpc_reflection.v1alpha import reflection_pb2
 
+from pybernetes.machinery.releases import NEWEST
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.nulls import with_nulls
@@ -32,7 +33,7 @@ from tests.support.waiting import until
 
 from .test_flow_control import FLOODER, RESTRICTIVE_CONFIG
 
-KINDS = sample_kinds(ROOT / "tests" / "conformance" / "kinds.yaml")
+KINDS = sample_kinds(ROOT / "tests" / "conformance" / "kinds.yaml", NEWEST)
 MAPS, DEPLOYMENTS = "core.v1.ConfigMaps", "apps.v1.Deployments"
 CUSTOM = "rpc.v1.CustomResources"
 SCOPE = {"namespace": "default"}
@@ -71,7 +72,7 @@ def harness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
             *(f"--audit-policy-file={directory}/policy.json", f"--audit-log-path={directory}/log"),
             *(f"--oidc-issuer-url={provider.url}", f"--oidc-ca-file={files.ca}"),
             *("--oidc-client-id=kubernetes", "--oidc-username-prefix=-"),
-            "--enable-priority-and-fairness",
+            *("--enable-priority-and-fairness", f"--emulated-version={NEWEST.name}"),
         )
         with server.running():
             yield instance

@@ -8,6 +8,7 @@ import yaml
 
 from pybernetes.schema.types import Type
 from tests.support.sample_kinds import certificate_request
+from tests.support.signer_objects import certificate, stub_request
 
 _POD = """
 containers: [{name: c, image: nginx, ports: [{containerPort: 80, name: http}], env: [{name: A}],
@@ -157,6 +158,8 @@ _TEXTS = {
         "spec: {driver: a.b, nodeName: one, pool: {name: a, generation: 1,"
         " resourceSliceCount: 1}, devices: [{name: a}]}"
     ),
+    "resource.v1.DeviceTaintRule": "spec: {taint: {key: a, effect: NoSchedule}}",
+    "storagemigration.v1.StorageVersionMigration": "spec: {resource: {resource: secrets}}",
     "meta.v1.DeleteOptions": "propagationPolicy: Background\ngracePeriodSeconds: 0",
 }
 
@@ -180,6 +183,12 @@ def _encoded_example(name: str) -> bytes | None:
     elif name == "certificates.v1.CertificateSigningRequest":
         request = {"request": certificate_request(), "signerName": "a.b/c"}
         example = {"spec": request | {"usages": ["client auth"]}}
+    elif name == "certificates.v1.ClusterTrustBundle":
+        example = {"spec": {"trustBundle": certificate()}}
+    elif name == "certificates.v1.PodCertificateRequest":
+        kinds = ("pod", "serviceAccount", "node")
+        identity = {kind + key: "one" for kind in kinds for key in ("Name", "UID")}
+        example = {"spec": {"signerName": "a.b/c", "stubPKCS10Request": stub_request(), **identity}}
     elif name in _TEXTS:
         example = yaml.load(_TEXTS[name], yaml.CSafeLoader)
     else:

@@ -1,12 +1,15 @@
 """Finds the admission webhooks or policies whose rules match a request, and caches the result."""
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Generic, Protocol, TypeVar
+from typing import Final, Generic, Protocol, TypeVar
 
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.dataclass import dataclass
 
 from .matching import Matcher, RequestTarget
+
+STATIC: Final = "static"
+"""The key that marks an object from a manifest file. No stored object can have it."""
 
 
 class HasMatcher(Protocol):
@@ -15,6 +18,11 @@ class HasMatcher(Protocol):
     @property
     def matcher(self) -> Matcher:
         """The hook's rules and selectors."""
+        ...
+
+    @property
+    def is_static(self) -> bool:
+        """Whether it comes from a manifest file, and so also applies to exempt resources."""
         ...
 
 
@@ -50,10 +58,10 @@ class HookIndex(Generic[H]):
     def _matching(
         self, target: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Iterator[Invocation[H]]:
-        if not self._hooks or self._is_exempt(target.resource):
-            return
-        others = equivalents(target)
-        for hook in self._hooks:
+        is_exempt = self._is_exempt(target.resource)
+        hooks = [hook for hook in self._hooks if hook.is_static or not is_exempt]
+        others = equivalents(target) if hooks else ()
+        for hook in hooks:
             resource = hook.matcher.matched(target, others)
             if resource is not None:
                 yield Invocation(hook, resource)

@@ -62,7 +62,7 @@ class DeviceTaintRules(Strategy):
         """Validate the conditions."""
         field = "status.conditions"
         conditions = trees.items(new, field)
-        yield from condition_rules.conditions(field, conditions, missing="")
+        yield from condition_rules.conditions(field, conditions, is_declarative=True)
         if len(conditions) > CONDITIONS_MAX:
             yield checks.too_many(field, len(conditions), CONDITIONS_MAX)
 

@@ -120,7 +120,7 @@ def _conditions(conditions: list[Json]) -> Causes:
             yield checks.invalid(f"{path}.type", kind, detail)
         has_state = True
         yield from checks.unset_or_one_of(f"{path}.status", condition.get("status", ""), ("True",))
-    yield from condition_rules.conditions(_CONDITIONS, conditions, missing="")
+    yield from condition_rules.conditions(_CONDITIONS, conditions, is_declarative=True)
 
 
 def _stub(der: bytes) -> Causes:

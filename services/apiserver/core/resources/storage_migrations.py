@@ -53,13 +53,12 @@ class StorageVersionMigrations(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable. So are the resourceVersion and the outcome, once they are set."""
-        after, before = ({"Resource": trees.at(obj, "spec.resource")} for obj in (new, old))
-        yield from checks.immutable("spec", after, before)
+        yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
         version, conditions = trees.text(new, _VERSION), trees.items(new, _CONDITIONS)
         if version and not re.fullmatch("[1-9][0-9]*", version):
             detail = f"resource version is not well formed: {version}"
             yield checks.invalid(_VERSION, version, detail)
-        yield from condition_rules.conditions(_CONDITIONS, conditions, missing="")
+        yield from condition_rules.conditions(_CONDITIONS, conditions, is_declarative=True)
         yield from checks.immutable(_VERSION, version, trees.text(old, _VERSION) or version)
         if _OUTCOMES.keys() <= set(_states(new)):
             detail = "Both success and failed conditions cannot be true at the same time"

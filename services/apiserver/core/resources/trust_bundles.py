@@ -7,12 +7,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import ClassVar, Final
 
+from pybernetes.formats import pem_blocks
 from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
 from .. import meta, trees
 from ..resource import Strategy
-from ..rules import certificate_rules, checks, pem_blocks
+from ..rules import certificate_rules, checks
 from ..rules.checks import Causes
 
 BUNDLE_BYTES_MAX: Final = 1024 * 1024

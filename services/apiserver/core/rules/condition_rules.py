@@ -15,19 +15,25 @@ MESSAGE_BYTES_MAX: Final = 32 * 1024
 STATUSES: Final = ("False", "True", "Unknown")
 
 
-def conditions(field: str, items: list[Any] | None, missing: str = "must be set") -> Causes:
+def conditions(field: str, items: list[Any] | None, *, is_declarative: bool = False) -> Causes:
     """Validate metav1.Conditions: unique types, a status, lastTransitionTime and reason.
 
-    `missing` is the detail of the error for a missing field.
+    `is_declarative`: word the errors as Kubernetes does from 1.37 on.
     """
+    missing = "" if is_declarative else "must be set"
     seen: set[str] = set()
     for index, condition in enumerate(items or ()):
         path, type_ = f"{field}[{index}]", condition.get("type") or ""
         if type_ in seen:
-            yield checks.duplicate(f"{path}.type", type_)
+            yield checks.duplicate(path if is_declarative else f"{path}.type", type_)
         seen.add(type_)
-        yield from checks.named(f"{path}.type", type_, names.qualified_name)
-        if condition.get("status") not in STATUSES:
+        if is_declarative and not type_:
+            yield checks.required(f"{path}.type", "is required")
+        else:
+            yield from checks.named(f"{path}.type", type_, names.qualified_name)
+        if is_declarative and not condition.get("status"):
+            yield checks.required(f"{path}.status")
+        elif condition.get("status") not in STATUSES:
             yield checks.not_supported(f"{path}.status", condition.get("status") or "", STATUSES)
         generation = condition.get("observedGeneration") or 0
         if generation < 0:

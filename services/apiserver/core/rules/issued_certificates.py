@@ -5,15 +5,17 @@ Source: Kubernetes pkg/apis/certificates/validation/validation.go.
 
 import base64
 import re
+import warnings
 from datetime import timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from pybernetes.formats import pem_blocks
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from . import checks, pem_blocks
+from . import checks
 from .certificate_rules import CERTIFICATE
 from .checks import Causes
 
@@ -62,7 +64,8 @@ def public_key(signed: "x509.Certificate | x509.CertificateSigningRequest") -> o
     from cryptography.exceptions import UnsupportedAlgorithm
 
     try:
-        return signed.public_key()
+        with warnings.catch_warnings(action="ignore"):  # about deprecated key types
+            return signed.public_key()
     except (ValueError, UnsupportedAlgorithm):
         return None
 

@@ -7,7 +7,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
-from ..admission.invocations import HookIndex
+from ..admission.invocations import STATIC, HookIndex
 from ..admission.matching import Matcher, is_exempt
 
 TIMEOUT_S: Final = 10
@@ -24,6 +24,7 @@ class Hook:
     """The webhook's position in the call order."""
     config: Json
     matcher: Matcher
+    is_static: bool = False
 
     @property
     def id(self) -> str:
@@ -55,13 +56,13 @@ class Hooks(HookIndex[Hook]):
     """All mutating or all validating webhooks, ordered by configuration name and position."""
 
     def __init__(self, configurations: Iterable[Json]) -> None:
-        named_webhooks = [
-            (trees.name_of(configuration), webhook)
+        webhooks = [
+            (configuration, webhook)
             for configuration in configurations
             for webhook in trees.items(configuration, "webhooks")
         ]
         hooks = [
-            Hook(configuration, webhook["name"], index, webhook, Matcher(webhook))
-            for index, (configuration, webhook) in enumerate(named_webhooks)
+            Hook(trees.name_of(tree), each["name"], index, each, Matcher(each), STATIC in tree)
+            for index, (tree, each) in enumerate(webhooks)
         ]
         super().__init__(hooks, is_exempt)

@@ -89,3 +89,13 @@ def test_the_automatic_number_of_workers_is_half_of_the_usable_cpus(
     cpus: int, cpu_max: str, workers: int
 ) -> None:
     assert worker_count.for_cpus(cpus, cpu_max) == workers
+
+
+@pytest.mark.parametrize("address", ["0.0.0.0", "169.254.0.1", "ff02::1"])
+def test_unreachable_advertise_address_is_refused_from_1_37_on(address: str) -> None:
+    flag = f"--advertise-address={address}"
+    assert read(flag).advertise_address == address
+    assert read(f"{flag} --emulated-version=1.37 --endpoint-reconciler-type=none")
+    assert read("--advertise-address=::1 --emulated-version=1.37")
+    with pytest.raises(ConfigError, match=r"--advertise-address: Invalid value: .* may not be"):
+        read(f"{flag} --emulated-version=1.37")

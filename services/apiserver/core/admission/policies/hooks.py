@@ -10,7 +10,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.cached import cached_property
 
 from ... import trees
-from ..invocations import HookIndex
+from ..invocations import STATIC, HookIndex
 from ..matching import Matcher
 
 E = TypeVar("E")
@@ -37,6 +37,7 @@ class Hook(Generic[E]):
         self.param_kind: Json | None = trees.at(tree, "spec.paramKind")
         self.ignores_faults = trees.at(tree, "spec.failurePolicy") == "Ignore"
         self.matcher = Matcher(trees.members(tree, "spec.matchConstraints"))
+        self.is_static = STATIC in tree
         self.bindings = bindings
         self._tree = tree
         self._make = make
@@ -53,14 +54,15 @@ class Hooks(HookIndex[Hook[E]]):
     def __init__(
         self, policies: Iterable[Json], bindings: Iterable[Json], make: Callable[[Json], E]
     ) -> None:
-        """`make` compiles a policy."""
-        bound: dict[str, list[Binding]] = {}
+        """`make` compiles a policy. A stored binding cannot bind a manifest's policy."""
+        bound: dict[tuple[str, bool], list[Binding]] = {}
         for tree in bindings:
-            bound.setdefault(trees.text(tree, "spec.policyName"), []).append(Binding(tree))
+            key = trees.text(tree, "spec.policyName"), STATIC in tree
+            bound.setdefault(key, []).append(Binding(tree))
         hooks = [
-            Hook(tree, bound[trees.name_of(tree)], make)
+            Hook(tree, bound[key], make)
             for tree in policies
-            if trees.name_of(tree) in bound
+            if (key := (trees.name_of(tree), STATIC in tree)) in bound
         ]
         super().__init__(hooks, _is_exempt)
 

@@ -1,5 +1,6 @@
 """The ValidatingAdmissionPolicy and MutatingAdmissionPolicy plugins in the admission chain."""
 
+import json
 from typing import Any
 
 import pytest
@@ -116,3 +117,13 @@ def test_unmatched_requests_skip_the_policy_plugins() -> None:
     assert admission_chain.of("create", admission_attributes("ConfigMap").resource)
     assert not admission_chain.of("create", admission_attributes("Secret").resource)
     assert not chain().of("create", admission_attributes("ConfigMap").resource)
+
+
+async def test_audit_annotation_lists_the_first_fifty_failures() -> None:
+    validations = [{"expression": "false"}] * 51
+    notes = request_notes.begin()
+    await admit(
+        chain(policy("ValidatingAdmissionPolicy", "p", ("Audit",), validations=validations))
+    )
+    (text,) = notes.annotations.values()
+    assert [each["expressionIndex"] for each in json.loads(text)] == list(range(50))

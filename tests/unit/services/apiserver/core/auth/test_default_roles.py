@@ -3,6 +3,7 @@
 from collections import Counter
 from typing import Any
 
+from pybernetes.machinery.releases import NEWEST
 from pybernetes.schema import scheme as schemes
 from pybernetes.services.apiserver.controllers.bootstrap import complete_object
 from pybernetes.services.apiserver.core import strategies, trees
@@ -94,3 +95,23 @@ def test_autoupdate_false_disables_reconciliation() -> None:
     role = stored("clusterroles", name, rules=[])
     role["metadata"]["annotations"] = {default_roles.AUTOUPDATE: "false"}
     assert reconciled(role, WANTED["clusterroles", "", name]) is None
+
+
+def test_roles_of_1_37_only_add_to_those_of_the_default_release() -> None:
+    resources, added = ServedResources(schemes.load()), Counter[str]()
+    for each in default_roles.default_objects(NEWEST):
+        name = trees.name_of(each.tree)
+        completed = complete_object(resources.find(GROUP, "v1", each.plural), each.tree)
+        assert completed == {**completed, **each.tree}
+        before = WANTED.get((each.plural, trees.namespace_of(each.tree), name))
+        if before != each.tree:
+            added[name.removeprefix("system:").removeprefix("controller:")] += 1
+        assert before is None or reconciled(each.tree, before) is None
+    assert added == {
+        **dict.fromkeys(("node", "kube-scheduler", "node-controller"), 1),
+        "device-taint-eviction-controller": 1,
+        "cluster-trust-bundle-discovery": 2,  # a role and its binding
+        "kube-apiserver-serving-clustertrustbundle-publisher": 2,
+        "podcertificaterequestcleaner": 2,
+        "storage-version-migrator-controller": 2,
+    }

@@ -6,6 +6,7 @@ import pytest
 
 from pybernetes.contracts import local_volumes
 from pybernetes.machinery import fields, labels
+from pybernetes.machinery.releases import DEFAULT, NEWEST
 from pybernetes.services.apiserver.core.auth.default_roles import node_rules
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict, of_rules
 from pybernetes.services.apiserver.core.auth.node_authorizer import authorize
@@ -191,3 +192,31 @@ def test_request_of_a_node_is_decided_with_its_reason(request_line, more, expect
     node_graph = graph(serviceAccountName="robot", volumes=[volume])
     verdict = check(node_graph, *request_line.split(), **more)
     assert ("allowed" if verdict.allowed else verdict.reason or "refused").startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("verb", "resource", "more", "is_allowed"),
+    [
+        ("watch", "clustertrustbundles", {}, True),
+        ("create", "clustertrustbundles", {}, False),
+        ("create", "podcertificaterequests", {}, True),
+        ("get", "podcertificaterequests", {"name": "own"}, True),
+        ("get", "podcertificaterequests", {"name": "own", "namespace": "b"}, False),
+        ("get", "podcertificaterequests", {"name": "own", "subresource": "status"}, False),
+        ("get", "podcertificaterequests", {"name": "other"}, False),
+        ("delete", "podcertificaterequests", {"name": "own"}, False),
+        ("list", "podcertificaterequests", {}, False),
+        ("list", "podcertificaterequests", {"fields": fields.parse("spec.nodeName=n1")}, True),
+        ("watch", "podcertificaterequests", {"fields": fields.parse("spec.nodeName=n2")}, False),
+    ],
+)
+def test_access_to_certificates_from_1_37_on(verb, resource, more, is_allowed) -> None:
+    node_graph = NodeGraph()
+    node_graph.set_owned("podcertificaterequests", "own", "n1", "a")
+    node_graph.set_owned("podcertificaterequests", "other", "n2", "a")
+    more = {"namespace": "a", **more}
+    access = Access(verb=verb, group="certificates.k8s.io", resource=resource, **more)
+    assert [
+        authorize("n1", access, node_graph, [*of_rules(node_rules(release))], release).allowed
+        for release in (DEFAULT, NEWEST)
+    ] == [False, is_allowed]

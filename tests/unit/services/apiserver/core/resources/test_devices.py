@@ -285,3 +285,21 @@ def test_device_status_is_validated(reported: Tree, errors: list[str]) -> None:
     assert [": ".join(each.split(": ")[:2]) for each in found] == [
         f"status.devices[0].{each}" for each in errors
     ]
+
+
+@pytest.mark.parametrize(
+    ("change", "time_added", "generation"),
+    [
+        ({}, "2020-01-01T00:00:00Z", 1),
+        ({"value": "b"}, "2020-01-01T00:00:00Z", 2),
+        ({"effect": "NoExecute"}, "2026-01-02T03:04:05Z", 2),
+        ({"effect": "NoExecute", "timeAdded": "2021-01-01T00:00:00Z"}, "2021-01-01T00:00:00Z", 2),
+        ({"timeAdded": None}, "2026-01-02T03:04:05Z", 2),
+    ],
+)
+def test_time_added_of_a_rule_follows_its_effect(validator, change, time_added, generation) -> None:
+    taint = {"key": "a", "effect": "None", "timeAdded": "2020-01-01T00:00:00Z"}
+    rule = {"apiVersion": "resource.k8s.io/v1", "kind": "DeviceTaintRule", "spec": {"taint": taint}}
+    new = validator.update(validator.create(rule), {"spec.taint": taint | change})
+    assert new["spec"]["taint"]["timeAdded"] == time_added
+    assert new["metadata"]["generation"] == generation

@@ -1,0 +1,135 @@
+"""Loads admission webhooks and policies from a plugin's `staticManifestsDir`.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/{webhook,policy}/manifest.
+"""
+
+import asyncio
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from pybernetes.component import yaml_text
+from pybernetes.logs import get_logger
+from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.resource import Json, Resource
+
+from ..core import trees
+from ..core.admission.invocations import STATIC
+from ..settings.settings_file import POLL_INTERVAL_S, state_of
+from ..wire.decode import FieldValidation, normalised
+from ..writing.preparing import Options, Preparer
+from . import policies, webhooks
+from .reserved_names import SUFFIX
+from .webhook_settings import WebhookSettings
+
+GATE: Final = "ManifestBasedAdmissionControlConfig"
+_RESOURCES: Final = {
+    "MutatingAdmissionWebhook": (webhooks.MUTATING,),
+    "ValidatingAdmissionWebhook": (webhooks.VALIDATING,),
+    "MutatingAdmissionPolicy": (policies.MUTATING, policies.MUTATING_BINDINGS),
+    "ValidatingAdmissionPolicy": (policies.VALIDATING, policies.VALIDATING_BINDINGS),
+}
+_EXTENSIONS: Final = (".yaml", ".yml", ".json")
+_SEPARATOR: Final = re.compile(rb"^---\s*?(?:#.*)?$", re.MULTILINE)
+
+log = get_logger("manifests")
+
+
+class ManifestDirectory:
+    """The manifest files of one plugin. Either all of them apply, or the last valid set does."""
+
+    def __init__(self, plugin: str, configuration: Json, settings: WebhookSettings) -> None:
+        """Load the files. Raises ValueError."""
+        release, field = settings.resources.release, f"{plugin}: staticManifestsDir"
+        self._path = Path(str(configuration["staticManifestsDir"]))
+        if plugin not in _RESOURCES:
+            raise ValueError(f"{field}: unknown field")
+        if release.disables(GATE):
+            detail = f"staticManifestsDir requires the {GATE} feature gate to be enabled"
+            raise ValueError(f"{field}: Forbidden: {detail}")
+        if not self._path.is_absolute():
+            detail = "must be an absolute file path"
+            raise ValueError(f'{field}: Invalid value: "{self._path}": {detail}')
+        self._resources, self._settings = _RESOURCES[plugin], settings
+        self._preparer = Preparer(settings.clock, settings.ids, release)
+        self._state: object = None
+        self._load_if_changed()
+
+    async def follow(self) -> None:
+        """Reload changed files until cancelled."""
+        reported = ""
+        while True:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            try:
+                self._load_if_changed()
+                reported = ""
+            except ValueError as error:
+                if str(error) != reported:
+                    log.error("admission manifests not reloaded", why=str(error))
+                reported = str(error)
+
+    def _load_if_changed(self) -> None:
+        try:
+            entries = sorted(self._path.iterdir())
+        except OSError as error:
+            subject = f'manifest directory "{self._path}"'
+            raise ValueError(f"failed to read {subject}: {error.strerror}") from None
+        files = [it for it in entries if it.suffix.lower() in _EXTENSIONS and not it.is_dir()]
+        state = [(file, state_of(file)) for file in files]
+        if state != self._state:
+            self._state = state
+            self._settings.manifests.replace(self._read(files))
+            log.info("admission manifests loaded", directory=str(self._path), files=len(files))
+
+    def _read(self, files: list[Path]) -> dict[Resource, list[Json]]:
+        found: dict[Resource, dict[str, Json]] = {resource: {} for resource in self._resources}
+        for file in files:
+            try:
+                for document in map(yaml_text.parse, _SEPARATOR.split(file.read_bytes())):
+                    for resource, tree in self._objects(document) if document is not None else ():
+                        if found[resource].setdefault(trees.name_of(tree), tree) is not tree:
+                            raise ValueError(f'duplicate name "{trees.name_of(tree)}"')
+            except (OSError, ValueError, ApiError) as error:
+                raise ValueError(f"error loading {file}: {error}") from None
+        for name, tree in found[self._resources[-1]].items():
+            policy = trees.text(tree, "spec.policyName")
+            if policy and policy not in found[self._resources[0]]:
+                raise ValueError(
+                    f'binding "{name}" references policy "{policy}" which does not exist in the '
+                    "manifest directory"
+                )
+        return {key: [named[name] for name in sorted(named)] for key, named in found.items()}
+
+    def _objects(self, tree: Any) -> Iterator[tuple[Resource, Json]]:
+        """Yield the defaulted and validated objects of a document, which may be a list."""
+        version, kind = trees.text(tree, "apiVersion"), trees.text(tree, "kind")
+        if kind.endswith("List"):
+            implied = {"apiVersion": version, "kind": kind.removesuffix("List")}
+            for item in trees.items(tree, "items"):
+                yield from self._objects(implied | item if isinstance(item, dict) else item)
+            return
+        by_type = {(each.api_version, each.kind): each for each in self._resources}
+        if (resource := by_type.get((version, kind))) is None:
+            raise ValueError(f'unsupported resource type "{kind}" of "{version}"')
+        served = self._settings.resources.find(resource.group, resource.version, resource.plural)
+        tree = normalised(tree, served.type, FieldValidation.STRICT).tree
+        _check_static(tree)
+        trees.members(tree, "metadata").pop("resourceVersion", None)
+        self._preparer.new(tree, served, "", Options())
+        yield resource, tree | {STATIC: True}
+
+
+def _check_static(tree: Json) -> None:
+    """Raise ValueError for a name that is not reserved, or a reference to a stored object."""
+    name = trees.name_of(tree)
+    if not name.endswith(SUFFIX):
+        raise ValueError(f'"{name}" must have a name ending with "{SUFFIX}"')
+    for field in ("spec.paramKind", "spec.paramRef"):
+        if trees.at(tree, field) is not None:
+            raise ValueError(f'"{name}": {field} is not supported for static manifests')
+    if any(trees.at(each, "clientConfig.service") for each in trees.items(tree, "webhooks")):
+        raise ValueError(
+            f'"{name}": clientConfig.service is not supported for static manifests; use '
+            "clientConfig.url instead"
+        )
