@@ -226,7 +226,7 @@ class Informers:
         *,
         managed_fields: bool = True,
         rng: random.Random | None = None,
-        release: releases.Release = releases.DEFAULT,
+        release: releases.Release = releases.NEWEST,
     ) -> None:
         """Create a factory whose informers run in `tasks`.
 

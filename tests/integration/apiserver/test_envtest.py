@@ -90,7 +90,7 @@ def test_concurrent_commands_print_one_complete_directory_per_version(tmp_path: 
     assert (first / "kubectl").readlink() == tools / "kubectl"
 
 
-@pytest.mark.parametrize(("version", "nearest"), [("1.25.x", "1.31"), ("1.99", "1.36")])
+@pytest.mark.parametrize(("version", "nearest"), [("1.25.x", "1.31"), ("1.99", "1.37")])
 def test_another_version_gets_the_nearest(tmp_path: Path, version: str, nearest: str) -> None:
     output, errors = envtest(version, "--bin-dir", tmp_path).communicate()
     assert Path(output.strip()) == printed(envtest(nearest, "--bin-dir", tmp_path))

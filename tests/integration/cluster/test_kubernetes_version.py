@@ -40,7 +40,7 @@ def objects(cluster: LocalCluster) -> list[tuple[str, str | None, object]]:
 def test_a_version_is_kept_raised_and_restored_but_never_lowered(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c", runtime="fake", simulated_nodes=1)
     directory, archive = f"--data-dir={cluster.data_dir}", tmp_path / "1.31.tar.gz"
-    assert "1.31 to 1.36" in failing("up", directory, "--kubernetes-version=1.30")
+    assert "1.31 to 1.37" in failing("up", directory, "--kubernetes-version=1.30")
     assert not cluster.data_dir.exists()
     up(cluster, "--kubernetes-version=v1.31.4", f"--feature-gates={GATES}", "--max-nodes=2")
     try:
@@ -64,7 +64,7 @@ def test_a_version_is_kept_raised_and_restored_but_never_lowered(tmp_path: Path)
         assert (cluster.kubectl(*NODE_VERSIONS), objects(cluster)) == ("v1.34.0 v1.34.0", before)
         cluster.down()
         assert "cannot be downgraded" in refusal(cluster, "--kubernetes-version=1.33")
-        assert "1.31 to 1.36" in refusal(cluster, "--kubernetes-version=1.37")
+        assert "1.31 to 1.37" in refusal(cluster, "--kubernetes-version=1.38")
 
         run(PYBERNETES, "restore", directory, archive)
         status = json.loads(run(PYBERNETES, "status", directory, "--json"))
@@ -157,7 +157,7 @@ def test_without_a_cluster():
 
 def test_pytest_repeats_cluster_tests_for_each_version(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(test_it=ON_SEVERAL_VERSIONS)
-    result = pytester.runpytest_subprocess("-pno:asyncio", "--pyb-kubernetes-version=1.31,v1.34.2")
+    result = pytester.runpytest_subprocess("-pno:asyncio", "--pyb-kubernetes-version=1.31,latest")
     result.assert_outcomes(passed=8)
 
 

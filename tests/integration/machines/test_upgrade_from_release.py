@@ -1,15 +1,6 @@
-"""A cluster that a released version created is upgraded in place, and grows to three machines.
-
-The releases are installed from this repository's history, with dependencies from the index.
-"""
+"""A cluster that a released version created is upgraded in place, and grows to three machines."""
 
 import json
-import os
-import subprocess
-import sys
-from functools import cache
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import pytest
 import yaml
@@ -46,7 +37,6 @@ FIRST, SECOND = "8e5c40a", "a2a864b"
 The first has no images, PVCs or CRDs; neither has multi-machine clusters.
 """
 THIRD, FOURTH, FIFTH, SIXTH = "2d5bf10", "5d10fb6", "ea09d1b6", "8cfc2080"
-UV = (sys.executable, "-m", "uv", "-q")
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
 apiVersion: v1
@@ -84,28 +74,6 @@ metadata: {name: data}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 """
 WIDGET = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: one}, spec: {size: 3}}"
-
-
-@pytest.fixture(scope="module")
-def install():
-    """A function that installs a release once, and returns the directory of its programs."""
-
-    @cache
-    def programs(name):
-        (directory := Path(public, name)).mkdir()
-        source, venv = directory / "source", directory / "venv"
-        for command in (
-            ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name),
-            ("tar", "-xf", "source.tar"),
-            (*UV, "venv", "--python", sys.executable, venv),
-            (*UV, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source),
-        ):
-            subprocess.run(command, cwd=directory, check=True)
-        return venv / "bin"
-
-    with TemporaryDirectory() as public:
-        os.chmod(public, 0o755)  # for rootless users
-        yield programs
 
 
 def create(machine, text):

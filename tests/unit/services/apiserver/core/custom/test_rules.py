@@ -101,6 +101,12 @@ def test_transition_rule_correlates_map_list_items_by_key() -> None:
     assert _errors(_schema(disks=disks), new, old) == ["spec.disks[0]: Invalid value: shrunk"]
 
 
+def test_a_set_equals_only_a_list_of_all_its_items() -> None:
+    numbers = {"type": "array", "x-kubernetes-list-type": "set", "items": _INT}
+    schema = _schema({"rule": "self.s == [2, 1] && self.s != [1, 1]"}, s=numbers)
+    assert _errors(schema, {"s": [1, 2]}) == []
+
+
 def test_failure_on_an_unchanged_value_is_ratcheted_to_a_warning() -> None:
     schema = _schema(
         name={**_TEXT, "x-kubernetes-validations": [{"rule": "self != 'bad'"}]}, other=_INT

@@ -149,11 +149,11 @@ def test_deleting_a_job_without_a_policy_warns() -> None:
 
 def test_unsafe_deletion_excludes_other_options() -> None:
     unsafe = {deletion.OPTION: True}
-    assert deletion.is_unsafe(unsafe, dry_run=False)
+    assert deletion.is_unsafe(unsafe)
     with pytest.raises(Invalid, match=r"cannot be set together with \.dryRun"):
-        deletion.is_unsafe(unsafe, dry_run=True)
+        deletion.is_unsafe(unsafe, refuse_dry_run=True)
     with pytest.raises(Invalid, match="is not allowed with DELETECOLLECTION"):
-        deletion.is_unsafe(unsafe, dry_run=False, is_collection=True)
+        deletion.is_unsafe(unsafe, is_collection=True)
 
 
 def test_the_first_deletion_of_a_namespace_only_marks_it() -> None:
