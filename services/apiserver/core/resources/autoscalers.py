@@ -6,6 +6,7 @@ Source: Kubernetes pkg/apis/autoscaling/validation/validation.go.
 from typing import Final
 
 from pybernetes.machinery import names, quantity
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -53,12 +54,17 @@ class HorizontalPodAutoscalers(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         converted = _as_v2(obj)
         super().prepare_for_create(converted, ctx)
+        if not ctx.release.disables("HPAGeneration"):
+            converted["metadata"]["generation"] = 1
         _replace_by_v1(obj, converted)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Compare in v2, since v1 has parts of both spec and status in annotations."""
-        converted = _as_v2(new)
-        super().prepare_for_update(converted, _as_v2(old), ctx)
+        converted, stored = _as_v2(new), _as_v2(old)
+        super().prepare_for_update(converted, stored, ctx)
+        is_changed = not equal(converted.get("spec"), stored.get("spec"))
+        if is_changed and not ctx.release.disables("HPAGeneration"):
+            converted["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
         if ctx.subresource and trees.at(converted, "status.currentMetrics") == []:
             del converted["status"]["currentMetrics"]  # later patches would seem to set it
         _replace_by_v1(new, converted)
@@ -66,7 +72,7 @@ class HorizontalPodAutoscalers(Strategy):
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(_as_v2(obj), "spec")
         min_replicas, max_replicas = spec.get("minReplicas"), spec.get("maxReplicas") or 0
-        yield from checks.at_least("spec.minReplicas", min_replicas, 1)
+        yield from checks.at_least("spec.minReplicas", min_replicas, 0)
         if max_replicas:
             yield from checks.at_least("spec.maxReplicas", max_replicas, 1)
         else:

@@ -15,7 +15,7 @@ from pybernetes.api.autoscaling_v2 import (
     MetricStatus,
 )
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import errors, labels, quantity
+from pybernetes.machinery import errors, labels, quantity, releases
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -25,6 +25,8 @@ from .behavior import Bounds, History, ScaleDecision, bounds_of, limit, stabiliz
 from .metrics import Failure, Proposal, Reading, Target, propose
 from .replicas import ReadinessDelays, Tolerance
 from .targets import TargetScale
+
+_BELOW_MIN = "Current number of replicas below Spec.MinReplicas"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,7 @@ class Settings:
     """The default scale-down stabilization window."""
     tolerance: float
     readiness_delays: ReadinessDelays
+    release: releases.Release = releases.DEFAULT
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,15 +70,21 @@ class ReplicaProposal:
     metrics: tuple[MetricStatus, ...]
 
 
-def uses_metrics(hpa: HorizontalPodAutoscaler, replicas: int) -> bool:
-    """Whether metrics decide: the replica count is non-zero and within min and max."""
+def uses_metrics(hpa: HorizontalPodAutoscaler, replicas: int, release: releases.Release) -> bool:
+    """Whether metrics decide: the count is within min and max, or the HPA itself made it zero."""
+    if replicas == 0:
+        return _is_scaled_to_zero(hpa) and not release.disables("HPAScaleToZero")
     min_replicas = 1 if hpa.spec.min_replicas is None else hpa.spec.min_replicas
-    return replicas != 0 and min_replicas <= replicas <= hpa.spec.max_replicas
+    return min_replicas <= replicas <= hpa.spec.max_replicas
+
+
+def _is_scaled_to_zero(hpa: HorizontalPodAutoscaler) -> bool:
+    return any((x.type, x.status) == ("ScaledToZero", "True") for x in hpa.status.conditions)
 
 
 def reconcile(observed: Observed) -> Generator[Action, None, History]:
     """Scale the target if needed and update the status; return the new history."""
-    builder = _StatusBuilder(observed.hpa, observed.now)
+    builder = _StatusBuilder(observed.hpa, observed.settings.release, observed.now)
     history = observed.history
     if observed.scale is None:
         text = f"the HPA controller was unable to get the target's current scale: {observed.error}"
@@ -93,8 +102,13 @@ def reconcile(observed: Observed) -> Generator[Action, None, History]:
 class _StatusBuilder:
     """Builds the HPA's new status."""
 
-    def __init__(self, hpa: HorizontalPodAutoscaler, now: datetime) -> None:
+    def __init__(
+        self, hpa: HorizontalPodAutoscaler, release: releases.Release, now: datetime
+    ) -> None:
         self._hpa = hpa
+        self._status = hpa.status
+        self._scales_to_zero = not release.disables("HPAScaleToZero")
+        self._generation = None if release.disables("HPAGeneration") else hpa.metadata.generation
         self._now = now
         self._conditions = {condition.type: condition for condition in hpa.status.conditions}
 
@@ -107,7 +121,18 @@ class _StatusBuilder:
             last_transition_time=old.last_transition_time if old and is_same else self._now,
             reason=reason,
             message=message,
+            observed_generation=self._generation,
         )
+
+    def set_scaled_to_zero(self, is_true: bool) -> None:
+        if not self._scales_to_zero:
+            self._conditions.pop("ScaledToZero", None)
+        elif is_true:
+            text = "the HPA controller scaled the workload to zero"
+            self.set_condition("ScaledToZero", True, "ScaledToZero", text)
+        else:
+            text = "the HPA controller did not scale the workload to zero"
+            self.set_condition("ScaledToZero", False, "NotScaledToZero", text)
 
     def write_counts(
         self,
@@ -120,6 +145,7 @@ class _StatusBuilder:
         """Write the status with these replica counts and metrics."""
         return self.write(
             {
+                "observed_generation": self._generation,
                 "current_replicas": current,
                 "desired_replicas": desired,
                 "current_metrics": tuple(metrics),
@@ -129,9 +155,9 @@ class _StatusBuilder:
 
     def write(self, changed: Json) -> Iterator[Action]:
         """Write the status, if it differs."""
-        old = self._hpa.status
+        old = self._status
         conditions = tuple(self._conditions.values())
-        new = msgspec.structs.replace(old, conditions=conditions, **changed)
+        self._status = new = msgspec.structs.replace(old, conditions=conditions, **changed)
         if new != old:
             current_metrics = [{"type": each.type, **tree_of(each)} for each in new.current_metrics]
             tree = replacement_patch(new) | {
@@ -153,15 +179,19 @@ def _scale(
         else History(((observed.now, current),))
     )
     metrics: tuple[MetricStatus, ...] = ()
-    if current == 0:
+    is_active = uses_metrics(hpa, current, observed.settings.release)
+    if current and _is_scaled_to_zero(hpa):
+        # Differs: Kubernetes waits for its next rescale, and meanwhile undoes a user's zero
+        builder.set_scaled_to_zero(False)
+    if current == 0 and not is_active:
         text = "scaling is disabled since the replica count of the target is zero"
         builder.set_condition("ScalingActive", False, "ScalingDisabled", text)
         yield from builder.write_counts(current, current, ())
         return history
     if current > bounds.max_replicas:
         desired, reason = bounds.max_replicas, "Current number of replicas above Spec.MaxReplicas"
-    elif current < bounds.min_replicas:
-        desired, reason = bounds.min_replicas, "Current number of replicas below Spec.MinReplicas"
+    elif not is_active:
+        desired, reason = bounds.min_replicas, _BELOW_MIN
     else:
         proposal = yield from _compute_replicas(observed, scale, builder)
         if proposal.replicas < 0:
@@ -172,9 +202,15 @@ def _scale(
         history = history.with_recommendation(
             proposal.replicas, observed.now, max(bounds.windows_s)
         )
+        if current == 0:  # minReplicas may have been raised since
+            desired, reason = max(desired, bounds.min_replicas), reason or _BELOW_MIN
     if desired == current:
         yield from builder.write_counts(current, current, metrics)
         return history
+    if desired == 0:
+        # Differs: the condition comes first, or a crash would leave the target at zero for good
+        builder.set_scaled_to_zero(True)
+        yield from builder.write({})
     outcome = Outcome()
     size = f"New size: {desired}; reason: {reason}"
     patch = {"spec": {"replicas": desired}}
@@ -186,6 +222,7 @@ def _scale(
         yield from builder.write_counts(current, hpa.status.desired_replicas, metrics)
         return history
     yield RecordEvent(hpa, "Normal", "SuccessfulRescale", size)
+    builder.set_scaled_to_zero(desired == 0)
     text = f"the HPA controller was able to update the target scale to {desired}"
     builder.set_condition("AbleToScale", True, "SucceededRescale", text)
     yield from builder.write_counts(current, desired, metrics, is_scaled=True)
@@ -229,6 +266,7 @@ def _compute_replicas(
         tolerance=_tolerance(observed.hpa, observed.settings.tolerance),
         readiness_delays=observed.settings.readiness_delays,
         now=observed.now,
+        release=observed.settings.release,
     )
     metric_specs = observed.hpa.spec.metrics
     results = [propose(*each, target) for each in zip(metric_specs, observed.readings, strict=True)]

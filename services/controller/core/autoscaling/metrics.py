@@ -26,7 +26,7 @@ from pybernetes.api.autoscaling_v2 import (
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.meta_v1 import LabelSelector
 from pybernetes.api.metrics_v1beta1 import PodMetrics
-from pybernetes.machinery import durations, quantity
+from pybernetes.machinery import durations, quantity, releases
 from pybernetes.primitives.dataclass import dataclass
 
 from . import replicas
@@ -58,6 +58,7 @@ class Target:
     tolerance: Tolerance
     readiness_delays: ReadinessDelays
     now: datetime
+    release: releases.Release
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,11 +205,11 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
         text = "neither a value target nor an average value target was set"
         raise MetricError(f"invalid object metric source: {text}")
     if reading.error:
-        where = (
-            # the word order matches Kubernetes' message
-            f"{object_ref.kind} on {target.namespace} {object_ref.name}"
-        )
-        raise MetricError(f"unable to get metric {name}: {where}/{reading.error}")
+        text = "unable to get metric {} on {} {}/{}: {}"
+        if target.release.disables("1.37"):
+            text = "unable to get metric {}: {} on {} {}/{}"
+        where = (object_ref.kind, target.namespace, object_ref.name)
+        raise MetricError(text.format(name, *where, reading.error))
     desired, current = _propose_single_value(source.target, reading, target)
     status = ObjectMetricStatus(metric=source.metric, described_object=object_ref, current=current)
     description = f"{object_ref.kind} metric {name}"

@@ -61,7 +61,8 @@ class HpaObserver:
             raise
         except errors.ApiError as api_error:
             error = api_error.message
-        if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas):
+        release = self._settings.release
+        if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas, release):
             pods = self._selected(key, scale.status.selector)
             readings = await self._metrics.read(hpa, scale.status.selector)
         return horizontal.Observed(
@@ -93,7 +94,7 @@ class HpaObserver:
 def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Loop:
     """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target."""
     observer = HpaObserver(context, config)
-    hpas = observer.hpas
+    hpas, release = observer.hpas, config.release
     needs: tuple[Informer[Any], ...] = (hpas, observer.pods)
     events = EventRecorder(context.client, component=NAME, clock=context.clock, ids=context.ids)
     context.tasks.create_task(events.run(), name=f"events-{NAME}")
@@ -119,7 +120,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
         replicas = 1 if new.spec.replicas is None else new.spec.replicas
         target_key = _target_key(meta.namespace, new.resource.group, new.resource.kind, meta.name)
         for hpa in hpas.by_index("target", target_key):
-            if old is None or (replicas and not horizontal.uses_metrics(hpa, replicas)):
+            if old is None or (replicas and not horizontal.uses_metrics(hpa, replicas, release)):
                 controller.queue.add(key_of(hpa))
 
     hpas.add_handler(on_spec_change(controller.queue.add))
@@ -137,6 +138,7 @@ def _settings(config: Config) -> horizontal.Settings:
             config.horizontal_pod_autoscaler_cpu_initialization_period_s,
             config.horizontal_pod_autoscaler_initial_readiness_delay_s,
         ),
+        release=config.release,
     )
 
 

@@ -153,3 +153,49 @@ def test_a_vpa_evicts_pending_and_oom_killed_pods_unless_that_is_refused(
     cluster.put(Vpa, "web", spec={"targetRef": target()})
     assert [x.metadata.name for x in cluster.all(Pod) if x.metadata.deletion_timestamp] == evicted
     cluster.delete(Vpa, "web")
+
+
+@pytest.fixture
+def idle(start):
+    """A Deployment that its HPA has scaled to zero."""
+    cluster = start("horizontal-pod-autoscaler", emulated_version="1.37")
+    cluster.serve(Deployment)
+    cluster.put(Deployment, "web", **workload(replicas=2))
+    queue(cluster, 0)
+    metric = {"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "10"}}
+    spec = {"scaleTargetRef": target(), "minReplicas": 0, "maxReplicas": 9}
+    cluster.put(Hpa, "web", spec=spec | {"metrics": [{"type": "External", "external": metric}]})
+    cluster.wait(300 + PERIOD_S)
+    assert (replicas(cluster), reasons(cluster)[-1]) == (0, "ScaledToZero")
+    yield cluster
+    cluster.delete(Hpa, "web")
+
+
+def queue(cluster, length):
+    path = "/apis/external.metrics.k8s.io/v1beta1/namespaces/default/queue"
+    cluster.api.objects.answers[path] = {"items": [{"value": str(length)}]}
+
+
+def test_an_hpa_scales_up_from_zero_also_after_a_restart(idle):
+    idle.restart()
+    queue(idle, 25)
+    idle.wait(PERIOD_S + 1)
+    assert (replicas(idle), reasons(idle)[-1]) == (3, "NotScaledToZero")
+
+
+def test_a_higher_min_replicas_ends_zero_and_is_observed(idle):
+    idle.edit(Hpa, "web", spec={"minReplicas": 6})
+    hpa = idle.get(Hpa, "web")
+    assert replicas(idle) == 6
+    generations = {each.observed_generation for each in (hpa.status, *hpa.status.conditions)}
+    assert generations == {hpa.metadata.generation}
+    reason = "New size: 6; reason: Current number of replicas below Spec.MinReplicas"
+    assert idle.events("SuccessfulRescale")[-1] == reason
+
+
+def test_a_target_that_the_user_scaled_to_zero_stays_there(idle):
+    queue(idle, 10)
+    for written in (1, 0):
+        idle.edit(Deployment, "web", spec={"replicas": written})
+        idle.wait(2 * PERIOD_S)
+    assert (replicas(idle), reasons(idle)[1]) == (0, "ScalingDisabled")

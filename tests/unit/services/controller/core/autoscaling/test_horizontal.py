@@ -10,6 +10,7 @@ import pytest
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import timestamps
+from pybernetes.machinery.releases import DEFAULT, NEWEST, Release
 from pybernetes.machinery.resource import Resource
 from pybernetes.services.controller.core.actions import Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.autoscaling.attempts import TryPatch
@@ -260,3 +261,27 @@ def test_object_metric_needs_the_value_that_its_target_type_names(target: dict[s
     result = actions(observed(hpa(metric), scale(3), Reading(values_milli=[70_000])))
     assert replicas(result) is None
     assert conditions(result)["ScalingActive"] == "False FailedGetObjectMetric"
+
+
+@pytest.mark.parametrize(
+    ("release", "where"),
+    [(DEFAULT, "jobs: Service on ns queue/down"), (NEWEST, "jobs on Service ns/queue: down")],
+)
+def test_a_failed_object_metric_is_named_as_the_release_does(release: Release, where: str) -> None:
+    settings = replace(SETTINGS, release=release)
+    result = actions(observed(hpa(JOBS), scale(2), Reading(error="down"), settings=settings))
+    assert events(result)[0] == f"FailedGetObjectMetric: unable to get metric {where}"
+
+
+def test_scaled_to_zero_is_written_before_the_scale_so_that_a_crash_cannot_strand_it() -> None:
+    autoscaler, settings = hpa(LENGTH, minReplicas=0), replace(SETTINGS, release=NEWEST)
+    idle = History(((NOW, 0),))
+    inputs = observed(autoscaler, scale(1), Reading(values_milli=[0]), history=idle)
+    first, second, *_ = actions(replace(inputs, settings=settings))
+    assert (conditions([first])["ScaledToZero"], replicas([second])) == ("True ScaledToZero", 0)
+
+
+@pytest.mark.parametrize(("release", "expected"), [(DEFAULT, None), (NEWEST, 0)])
+def test_an_hpa_without_a_generation_scales(release: Release, expected: int | None) -> None:
+    result = actions(observed(hpa(CPU), scale(1), settings=replace(SETTINGS, release=release)))
+    assert (replicas(result), status(result).get("observedGeneration")) == (2, expected)
