@@ -13,6 +13,7 @@ from datetime import datetime
 from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.contracts import auto_rollback
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
 
 from ..actions import Action, Batch, Delete, Patch, RecheckAt
@@ -37,6 +38,7 @@ class Observed:
     claims: Claims
     """The PVCs of the set's pods."""
     now: datetime
+    release: Release = DEFAULT
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -143,9 +145,8 @@ def _replicas(
     observed: Observed, owned: dict[int, Pod], current: Version, update: Version
 ) -> Replicas:
     foreign_ordinals = frozenset(_by_ordinal(observed.owner, observed.pods).keys() - owned.keys())
-    return Replicas(
-        observed.owner, owned, foreign_ordinals, observed.claims, current, update, observed.now
-    )
+    owner, claims, now = observed.owner, observed.claims, observed.now
+    return Replicas(owner, owned, foreign_ordinals, claims, current, update, now, observed.release)
 
 
 def _by_ordinal(owner: StatefulSet, candidates: Sequence[Pod]) -> dict[int, Pod]:

@@ -14,6 +14,7 @@ from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.contracts.auto_rollback import State
 from pybernetes.machinery import intstr
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
@@ -52,6 +53,7 @@ class Replicas:
     update: Version
     """The updateRevision: that of the set's template."""
     now: datetime
+    release: Release = DEFAULT
 
     def is_available(self, ordinal: int) -> bool:
         """Whether an ordinal's pod is available and not terminating."""

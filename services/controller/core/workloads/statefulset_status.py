@@ -9,6 +9,7 @@ import msgspec
 
 from pybernetes.api.apps_v1 import StatefulSet, StatefulSetStatus
 from pybernetes.contracts import auto_rollback
+from pybernetes.machinery.releases import Release
 
 from ..actions import Patch, RecheckAt, replacement_patch
 from .statefulset_identity import available_at, desired_ordinals, is_terminating, version_of
@@ -19,7 +20,7 @@ def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
     """Update the status; requeue for when the next pod becomes available."""
     owner = replicas.owner
     status = _compute_status(replicas)
-    if _is_complete(owner, status):
+    if _is_complete(owner, status, replicas.release):
         status = msgspec.structs.replace(
             status,
             current_revision=status.update_revision,
@@ -54,11 +55,12 @@ def _compute_status(replicas: Replicas) -> StatefulSetStatus:
     )
 
 
-def _is_complete(owner: StatefulSet, status: StatefulSetStatus) -> bool:
-    """Whether a rolling update is complete."""
+def _is_complete(owner: StatefulSet, status: StatefulSetStatus, release: Release) -> bool:
+    """Whether an update is complete. Before 1.37, one with the strategy OnDelete never is."""
+    if owner.spec.update_strategy.type == "OnDelete" and release.disables("1.37"):
+        return False
     counts = (status.replicas, status.ready_replicas, status.updated_replicas)
-    is_rolling = owner.spec.update_strategy.type != "OnDelete"
-    return is_rolling and counts == (len(desired_ordinals(owner)),) * 3
+    return counts == (len(desired_ordinals(owner)),) * 3
 
 
 def _status_patch(status: StatefulSetStatus) -> dict[str, object]:

@@ -16,12 +16,12 @@ from ..parts import ControllerContext, Loop
 from .rollbacks import Rollbacks
 
 
-def statefulsets(context: ControllerContext, _: Config) -> Loop:
+def statefulsets(context: ControllerContext, config: Config) -> Loop:
     """Keep one pod for each ordinal of each StatefulSet."""
     caches = context.caches
     sets = caches.of(StatefulSet)
     sets.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
-    revisions = caches.revisions
+    revisions, release = caches.revisions, config.release
     pvcs = caches.of(PersistentVolumeClaim)
     rollbacks = Rollbacks(context, sets, statefulset.reconcile)
 
@@ -41,6 +41,7 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
                 if (pvc := pvcs.get(namespace, name)) is not None
             },
             now=context.clock.now(),
+            release=release,
         )
 
     controller = rollbacks.controller("statefulset", observe=observe, needs=(revisions, pvcs))

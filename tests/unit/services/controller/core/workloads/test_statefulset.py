@@ -10,6 +10,7 @@ import pytest
 from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.machinery import timestamps
+from pybernetes.machinery.releases import DEFAULT, NEWEST, Release
 from pybernetes.services.controller.core.actions import (
     Action,
     Adopt,
@@ -337,6 +338,14 @@ def test_update_completes_when_all_pods_are_updated_and_ready() -> None:
     assert reported(owner, pod(0), pod(1), pod(2, ready_for_s=None))["currentRevision"] == (
         OLD.metadata.name
     )
+
+
+@pytest.mark.parametrize(("release", "current"), [(DEFAULT, OLD), (NEWEST, NEW)])
+def test_an_on_delete_update_completes_since_1_37(release: Release, current: Any) -> None:
+    owner = db(status={"currentRevision": OLD.metadata.name}, updateStrategy={"type": "OnDelete"})
+    (write,) = single_actions(observed(owner, pod(0), pod(1), pod(2), release=release))
+    assert isinstance(write, Patch)
+    assert write.tree["status"]["currentRevision"] == current.metadata.name
 
 
 def revisions_written(owner: StatefulSet, *pods: Pod, **more: Any) -> list[Any]:
