@@ -91,7 +91,7 @@ class Caches:
         It is metadata-only unless a typed informer for the resource exists.
         """
         informer = self._unfiltered.get((resource.group, resource.plural))
-        return self.of(_metadata_type(resource)) if informer is None else informer
+        return self.of(metadata_type(resource)) if informer is None else informer
 
     def drop(self, resource: Resource) -> list[Object]:
         """Stop watching a resource; return the objects left in its cache."""
@@ -126,15 +126,15 @@ class Caches:
         self.slices.add_index("service", _slice_keys)
 
 
-def _metadata_type(resource: Resource) -> type[Metadata]:
+def metadata_type(resource: Resource) -> type[Metadata]:
     """Return a type that reads the metadata of one resource's objects."""
-    metadata_type = types.new_class(
+    kind = types.new_class(
         f"{resource.kind}Metadata",
         (Metadata,),
         {"frozen": True},
         lambda body: body.update(resource=resource, metadata_only=True),
     )
-    return cast("type[Metadata]", metadata_type)
+    return cast("type[Metadata]", kind)
 
 
 def key_for(namespace: str, labels: Mapping[str, str]) -> str:

@@ -44,6 +44,11 @@ ACCOUNTS: Final[Mapping[str, str | None]] = {
     "resourcequota": "resourcequota-controller",
     "clusterrole-aggregation": "clusterrole-aggregation-controller",
     "root-ca-certificate-publisher": "root-ca-cert-publisher",
+    "kube-apiserver-serving-clustertrustbundle-publisher": (
+        "kube-apiserver-serving-clustertrustbundle-publisher"
+    ),
+    "podcertificaterequest-cleaner": "podcertificaterequestcleaner",
+    "storage-version-migrator": "storage-version-migrator-controller",
     "serviceaccount-token": None,
     "legacy-serviceaccount-token-cleaner": "legacy-service-account-token-cleaner",
     "certificatesigningrequest-approving": "certificate-controller",

@@ -1,5 +1,6 @@
 """All controllers, by their Kubernetes names without the suffix `-controller`."""
 
+from ..config import Config
 from .autoscaling import horizontal, vertical
 from .batch.cronjobs import cronjobs
 from .batch.expired_jobs import expired_jobs
@@ -7,7 +8,7 @@ from .batch.jobs import jobs
 from .certificates.accounts import token_secrets
 from .certificates.bootstrap import bootstrap_signer, token_cleaner
 from .certificates.publisher import root_ca_publisher
-from .certificates.requests import csr_approver, csr_cleaner, csr_signer
+from .certificates.requests import csr_approver, csr_cleaner, csr_signer, pod_request_cleaner
 from .certificates.unused import unused_token_cleaner
 from .devices.eviction import device_taint_evictions
 from .devices.resource_claims import resource_claims
@@ -22,7 +23,7 @@ from .nodes.lifecycle import node_lifecycle_controller
 from .nodes.pod_garbage import pod_garbage
 from .nodes.taint_eviction import taint_evictions
 from .nodes.ttl import node_ttls
-from .parts import ControllerFactories
+from .parts import ControllerContext, ControllerFactories, Loop
 from .policy.disruption import disruption_budgets
 from .policy.quotas import resource_quotas
 from .policy.roles import aggregated_roles
@@ -36,6 +37,19 @@ from .workloads.daemonsets import daemonsets
 from .workloads.deployments import deployments
 from .workloads.replicasets import replicasets, replicationcontrollers
 from .workloads.statefulsets import statefulsets
+
+
+def _trust_bundle_publisher(context: ControllerContext, config: Config) -> Loop:
+    from .certificates.trust_bundle import trust_bundle_publisher
+
+    return trust_bundle_publisher(context, config)
+
+
+def _migrator(context: ControllerContext, _: Config) -> Loop:
+    from .storage.migrations import Migrator
+
+    return Migrator(context)
+
 
 LOOPS: ControllerFactories = {
     "replicaset": replicasets,
@@ -73,6 +87,9 @@ LOOPS: ControllerFactories = {
     "resourcequota": resource_quotas,
     "clusterrole-aggregation": aggregated_roles,
     "root-ca-certificate-publisher": root_ca_publisher,
+    "kube-apiserver-serving-clustertrustbundle-publisher": _trust_bundle_publisher,
+    "podcertificaterequest-cleaner": pod_request_cleaner,
+    "storage-version-migrator": _migrator,
     "serviceaccount-token": token_secrets,
     "legacy-serviceaccount-token-cleaner": unused_token_cleaner,
     "certificatesigningrequest-approving": csr_approver,
@@ -88,5 +105,11 @@ NEEDS = {
     "device-taint-eviction": ("resource.k8s.io", "resourceclaims"),
     "service-cidr": ("networking.k8s.io", "servicecidrs"),
     "volumeattributesclass-protection": ("storage.k8s.io", "volumeattributesclasses"),
+    "kube-apiserver-serving-clustertrustbundle-publisher": (
+        "certificates.k8s.io",
+        "clustertrustbundles",
+    ),
+    "podcertificaterequest-cleaner": ("certificates.k8s.io", "podcertificaterequests"),
+    "storage-version-migrator": ("storagemigration.k8s.io", "storageversionmigrations"),
 }
 """The controllers that stay off in a release without this resource."""

@@ -12,6 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.tasks import TaskGroup
 
 from ..caches import Caches
 from ..config import Config
@@ -30,6 +31,19 @@ class Loop(Protocol):
     async def run(self, workers: int) -> None:
         """Run until cancelled."""
         ...
+
+
+class Together:
+    """Several loops that are enabled as one controller."""
+
+    def __init__(self, *loops: Loop) -> None:
+        self._loops = loops
+
+    async def run(self, workers: int) -> None:
+        """Run all until cancelled."""
+        async with TaskGroup() as tasks:
+            for loop in self._loops:
+                tasks.create_task(loop.run(workers))
 
 
 @dataclass(frozen=True, slots=True)

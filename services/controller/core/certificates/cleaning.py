@@ -1,7 +1,7 @@
-"""Deletes CSRs that are no longer needed.
+"""Deletes CSRs and PodCertificateRequests that are no longer needed.
 
-Source: Kubernetes pkg/controller/certificates/cleaner/cleaner.go. Differs: each CSR is deleted when
-it expires, not by an hourly poll.
+Source: Kubernetes pkg/controller/certificates/cleaner. Differs: each is deleted when it expires,
+not by a periodic poll.
 """
 
 from base64 import b64decode
@@ -11,13 +11,15 @@ from datetime import datetime, timedelta
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.primitives.dataclass import dataclass
 
-from ..actions import Action, Delete, RecheckAt
+from ..actions import Action, Delete, Object, RecheckAt
 from . import requests
 
 DECIDED = timedelta(hours=1)
 """How long an issued, denied or failed CSR is retained."""
 PENDING = timedelta(hours=24)
 """How long a CSR may wait for approval, or for its signer."""
+POD_REQUEST = timedelta(minutes=15)
+"""How long a PodCertificateRequest is retained, whatever its state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +32,16 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete the CSR if it has expired; otherwise requeue it for that time."""
-    when = _delete_at(observed)
-    if when is None:
-        return
-    if when <= observed.now:
-        yield Delete(observed.request)
-    else:
-        yield RecheckAt(when)
+    if (when := _delete_at(observed)) is not None:
+        yield Delete(observed.request) if when <= observed.now else RecheckAt(when)
+
+
+def reconcile_pod_request(request: Object, now: datetime) -> Iterator[Action]:
+    """Delete a PodCertificateRequest if it has expired; otherwise requeue it for that time."""
+    meta = request.metadata
+    if meta.creation_timestamp is not None and meta.deletion_timestamp is None:
+        when = meta.creation_timestamp + POD_REQUEST
+        yield Delete(request) if when <= now else RecheckAt(when)
 
 
 def _delete_at(observed: Observed) -> datetime | None:

@@ -26,6 +26,7 @@ from .. import pods
 from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
 
 REASON = "DeviceTaintManagerEviction"
+_DELETION = "DeletionByDeviceTaintManager"
 
 Device: TypeAlias = tuple[str, str, str]
 """A device's identity: driver, pool and device name."""
@@ -89,6 +90,27 @@ def no_execute_taints(
     return taints
 
 
+def devices_of(claim: ResourceClaim | None) -> Iterator[Device]:
+    """Yield the devices allocated to a ResourceClaim."""
+    if claim is not None and claim.status.allocation is not None:
+        for result in claim.status.allocation.devices.results:
+            yield result.driver, result.pool, result.device
+
+
+def consumers_of(claim: ResourceClaim | None) -> Iterator[tuple[str, str]]:
+    """Yield the pods that a ResourceClaim is reserved for."""
+    if claim is not None:
+        for each in claim.status.reserved_for:
+            if (each.api_group, each.resource) == ("", Pod.resource.plural):
+                yield claim.metadata.namespace, each.name
+
+
+def is_marked(pod: Pod) -> bool:
+    """Whether the pod has the DisruptionTarget condition of this controller."""
+    condition = pods.condition(pod, "DisruptionTarget")
+    return condition is not None and (condition.status, condition.reason) == ("True", _DELETION)
+
+
 def _tolerated_until(
     taint: DeviceTaint, tolerations: tuple[DeviceToleration, ...], now: datetime
 ) -> datetime | None:
@@ -115,14 +137,10 @@ def _set_disruption_target(pod: Pod, now: datetime) -> Iterator[Patch]:
         type="DisruptionTarget",
         status="True",
         last_transition_time=now.replace(microsecond=0),
-        reason="DeletionByDeviceTaintManager",
+        reason=_DELETION,
         message="Device Taint manager: deleting due to NoExecute taint",
     )
-    existing = pods.condition(pod, condition.type)
-    if existing is None or (existing.status, existing.reason) != (
-        condition.status,
-        condition.reason,
-    ):
-        others = (entry for entry in pod.status.conditions if entry is not existing)
+    if not is_marked(pod):
+        others = (entry for entry in pod.status.conditions if entry.type != condition.type)
         conditions = [tree_of(entry) for entry in (*others, condition)]
         yield Patch(pod, {"status": {"conditions": conditions}}, subresource="status")

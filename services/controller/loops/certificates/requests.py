@@ -1,14 +1,16 @@
-"""The CertificateSigningRequest (CSR) controllers: approving, signing and cleaning."""
+"""The CertificateSigningRequest (CSR) controllers, and the PodCertificateRequest cleaner."""
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from pybernetes.api.authorization_v1 import SubjectAccessReview
-from pybernetes.api.certificates_v1 import CertificateSigningRequest
+from pybernetes.api.certificates_v1 import CertificateSigningRequest, PodCertificateRequest
+from pybernetes.client.kinds import Key, key_of
 from pybernetes.component.clock import SystemClock
 
 from ...config import Config
+from ...core.actions import Object
 from ...core.certificates import approval, cleaning, signing
-from ..parts import ControllerContext, Loop
+from ..parts import ControllerContext, Loop, on_change
 
 
 def csr_approver(context: ControllerContext, config: Config) -> Loop:
@@ -121,4 +123,23 @@ def csr_cleaner(context: ControllerContext, _: Config) -> Loop:
             controller.queue.add(new.metadata.name)
 
     requests.add_handler(request_changed)
+    return controller
+
+
+def pod_request_cleaner(context: ControllerContext, _: Config) -> Loop:
+    """Delete old PodCertificateRequests."""
+    requests = context.caches.of_resource(PodCertificateRequest.resource)
+
+    async def observe(key: Key) -> tuple[Object, datetime] | None:
+        request = requests.get(*key)
+        return None if request is None else (request, context.clock.now())
+
+    controller = context.controller(
+        "podcertificaterequest-cleaner",
+        observe=observe,
+        reconcile=lambda observed: cleaning.reconcile_pod_request(*observed),
+        keys=lambda: map(key_of, requests.list()),
+        needs=(requests,),
+    )
+    requests.add_handler(on_change(lambda request: controller.queue.add(key_of(request))))
     return controller

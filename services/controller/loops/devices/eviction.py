@@ -9,21 +9,29 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.devices import eviction
-from ...core.devices.eviction import Device, no_execute_taints
-from ..parts import ControllerContext, Loop
+from ...core.devices.eviction import Device, consumers_of, devices_of, no_execute_taints
+from ..parts import ControllerContext, Loop, Together
 
 
-def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
+def device_taint_evictions(context: ControllerContext, config: Config) -> Loop:
     """Evict pods whose ResourceClaims do not, or no longer, tolerate their devices' taints."""
     pods, clock = context.caches.pods, context.clock
     claims, slices = context.caches.of(ResourceClaim), context.caches.of(ResourceSlice)
     claims.add_index("consumer", lambda claim: (each.uid for each in claim.status.reserved_for))
-    claims.add_index("device", lambda claim: map("/".join, _devices(claim)))
+    claims.add_index("device", lambda claim: map("/".join, devices_of(claim)))
     slices.add_index("pool", lambda resource_slice: (_pool(resource_slice),))
     slices.add_index(
         "tainted device", lambda resource_slice: map("/".join, no_execute_taints(resource_slice))
     )
     pending_evictions: set[str] = set()
+    rules = None
+    if not config.release.disables("DRADeviceTaintRules"):
+        from .taint_rules import TaintRules
+
+        rules = TaintRules(context, lambda key: controller.queue.add(key))
+
+    def taints_of(device: Device) -> tuple[DeviceTaint, ...]:
+        return (*_taints_of(slices, device), *(rules.taints_of(device) if rules else ()))
 
     async def observe(key: Key) -> eviction.Observed | None:
         pod = pods.get(*key)
@@ -31,9 +39,7 @@ def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
             return None
         uid, now = pod.metadata.uid, clock.now()
         used = tuple(claims.by_index("consumer", uid))
-        taints = {
-            device: _taints_of(slices, device) for claim in used for device in _devices(claim)
-        }
+        taints = {device: taints_of(device) for claim in used for device in devices_of(claim)}
         observed = eviction.Observed(pod, used, taints, uid in pending_evictions, now)
         pending_evictions.discard(uid)
         if (end := eviction.deadline(observed)) is not None and end > now:
@@ -46,25 +52,20 @@ def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
         reconcile=eviction.reconcile,
         keys=lambda: {
             key
-            for resource_slice in slices.list()
-            for key in _users_of(claims, no_execute_taints(resource_slice))
+            for claim in claims.list()
+            if any(map(taints_of, devices_of(claim)))
+            for key in consumers_of(claim)
         },
-        needs=(pods, claims, slices),
+        needs=(pods, claims, slices, *((rules.rules,) if rules else ())),
     )
 
     def slice_changed(old: ResourceSlice | None, new: ResourceSlice | None) -> None:
-        """Enqueue affected pods; a new pool generation also affects the pool's other slices."""
-        affected = {**no_execute_taints(old), **no_execute_taints(new)}
-        if old is None or new is None or old.spec.pool != new.spec.pool:
-            for resource_slice in filter(None, (old, new)):
-                for other in slices.by_index("pool", _pool(resource_slice)):
-                    affected |= no_execute_taints(other)
-        for key in _users_of(claims, affected):
+        for key in _users_of(claims, _affected(slices, old, new)):
             controller.queue.add(key)
 
     def claim_changed(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
-        if any(slices.by_index("tainted device", "/".join(each)) for each in _devices(new or old)):
-            for key in {*_consumers(old), *_consumers(new)}:
+        if any(map(taints_of, {*devices_of(old), *devices_of(new)})):
+            for key in {*consumers_of(old), *consumers_of(new)}:
                 controller.queue.add(key)
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
@@ -78,7 +79,7 @@ def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
     slices.add_handler(slice_changed)
     claims.add_handler(claim_changed)
     pods.add_handler(pod_changed)
-    return controller
+    return Together(controller, rules.controller) if rules else controller
 
 
 def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceTaint, ...]:
@@ -90,27 +91,24 @@ def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceT
     return ()
 
 
+def _affected(
+    slices: Informer[ResourceSlice], old: ResourceSlice | None, new: ResourceSlice | None
+) -> Iterable[Device]:
+    """Return a change's tainted devices; a new pool generation also affects the other slices."""
+    affected = {**no_execute_taints(old), **no_execute_taints(new)}
+    if old is None or new is None or old.spec.pool != new.spec.pool:
+        for resource_slice in filter(None, (old, new)):
+            for other in slices.by_index("pool", _pool(resource_slice)):
+                affected |= no_execute_taints(other)
+    return affected
+
+
 def _users_of(claims: Informer[ResourceClaim], devices: Iterable[Device]) -> Iterator[Key]:
     """Yield the pods that use any of the devices."""
     for device in devices:
         for claim in claims.by_index("device", "/".join(device)):
-            yield from _consumers(claim)
+            yield from consumers_of(claim)
 
 
 def _pool(resource_slice: ResourceSlice) -> str:
     return f"{resource_slice.spec.driver}/{resource_slice.spec.pool.name}"
-
-
-def _devices(claim: ResourceClaim | None) -> Iterator[Device]:
-    """Yield the devices allocated to a ResourceClaim."""
-    if claim is not None and claim.status.allocation is not None:
-        for result in claim.status.allocation.devices.results:
-            yield result.driver, result.pool, result.device
-
-
-def _consumers(claim: ResourceClaim | None) -> Iterator[Key]:
-    """Yield the pods that a ResourceClaim is reserved for."""
-    if claim is not None:
-        for each in claim.status.reserved_for:
-            if (each.api_group, each.resource) == ("", Pod.resource.plural):
-                yield claim.metadata.namespace, each.name

@@ -10,10 +10,10 @@ from pybernetes.machinery import well_known
 
 from ...config import Config
 from ...core.storage import consumers, protection
-from ..parts import ControllerContext, Loop
+from ..parts import ControllerContext, Loop, Together
 
 
-def claim_protection(context: ControllerContext, _: Config) -> Loop:
+def claim_protection(context: ControllerContext, config: Config) -> Loop:
     """Remove the finalizer of a deleted PVC once no pod uses it."""
     caches = context.caches
     pvcs = caches.of(PersistentVolumeClaim)
@@ -59,7 +59,11 @@ def claim_protection(context: ControllerContext, _: Config) -> Loop:
 
     pvcs.add_handler(claim_changed)
     caches.pods.add_handler(pod_changed)
-    return controller
+    if config.release.disables("PersistentVolumeClaimUnusedSinceTime"):
+        return controller
+    from .unused import unused_claims
+
+    return Together(controller, unused_claims(context))
 
 
 def volume_protection(context: ControllerContext, _: Config) -> Loop:

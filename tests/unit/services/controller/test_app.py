@@ -275,3 +275,14 @@ async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: Fake
         spec |= {"parallelism": 1, "completions": 1, "backoffLimit": 6}
         fake.put(Job, {"metadata": {"name": "once"}, "spec": spec}, "default")
         await eventually(lambda: len(fake.list(Pod, "default")) == 2)
+
+
+@pytest.mark.parametrize("version", ["1.36", "1.37"])
+async def test_only_1_37_asks_for_its_new_resources(fake: FakeObjects, version: str) -> None:
+    new = {"clustertrustbundles", "podcertificaterequests"}
+    new |= {"devicetaintrules", "storageversionmigrations"}
+    async with running(fake, emulated_version=version, leader_elect=False):
+        fake.put(Deployment, web())
+        await eventually(lambda: len(fake.list(Pod, "default")), 3)
+    asked = {plural for _, plural, _ in fake.calls}
+    assert asked.isdisjoint(new) is (version == "1.36")

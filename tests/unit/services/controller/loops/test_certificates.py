@@ -1,6 +1,7 @@
 """The controllers of CSRs, tokens and the cluster's CA."""
 
 import base64
+import hashlib
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -8,6 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest as Csr
+from pybernetes.api.certificates_v1 import ClusterTrustBundle, PodCertificateRequest
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod, Secret, ServiceAccount
 from pybernetes.machinery import well_known
 from pybernetes.services.controller.loops.certificates.unused import TRACKING
@@ -139,3 +141,31 @@ def test_unused_legacy_tokens_are_invalidated_once_their_use_is_tracked(start, s
     cluster.put(ConfigMap, TRACKING, namespace="kube-system", data={"since": since})
     invalid = [each.metadata.name for each in cluster.all(Secret) if each.metadata.labels]
     assert invalid == ([] if since == "yesterday" else ["unused"])
+
+
+def test_the_api_servers_signer_has_one_trust_bundle_which_follows_the_ca(start, ca):
+    name = "kube-apiserver-serving-clustertrustbundle-publisher"
+    cluster = start(name, cluster_ca=ca, emulated_version="1.37")
+    (first,) = cluster.names(ClusterTrustBundle)
+    cluster.put(ClusterTrustBundle, "a.io:b:c", spec={"signerName": "a.io/b"})
+    for change in (
+        lambda: cluster.delete(ClusterTrustBundle, first),
+        lambda: cluster.edit(ClusterTrustBundle, first, spec={"trustBundle": "other"}),
+        lambda: ca.write_bytes(certificate("rotated")),
+    ):
+        change()
+        cluster.wait(2)
+        digest = hashlib.sha256(ca.read_bytes()).digest()[:12].hex()
+        assert {x.metadata.name: x.spec.trust_bundle for x in cluster.all(ClusterTrustBundle)} == {
+            "a.io:b:c": "",
+            f"kubernetes.io:kube-apiserver-serving:{digest}": ca.read_text(),
+        }
+
+
+def test_a_pod_certificate_request_is_deleted_after_15_minutes(start):
+    cluster = start("podcertificaterequest-cleaner", emulated_version="1.37")
+    cluster.put(PodCertificateRequest, "web")
+    cluster.wait(15 * 60 - 2)
+    assert cluster.names(PodCertificateRequest) == ["web"]
+    cluster.wait(4)
+    assert cluster.names(PodCertificateRequest) == []

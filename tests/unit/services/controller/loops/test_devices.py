@@ -1,9 +1,16 @@
 """The controllers of ResourceClaims and device taints."""
 
+import random
+
 import pytest
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate, ResourceSlice
+from pybernetes.api.resource_v1 import (
+    DeviceTaintRule,
+    ResourceClaim,
+    ResourceClaimTemplate,
+    ResourceSlice,
+)
 from pybernetes.machinery import well_known
 from tests.support.simulated_cluster.manifests import pod
 
@@ -82,3 +89,87 @@ def test_a_new_pool_generation_without_the_taint_cancels_an_eviction(start, seco
     assert cluster.events("DeviceTaintManagerEviction") == ["Cancelling deletion"]
     cluster.delete(ResourceSlice, "new")
     assert is_evicted(cluster) is (seconds == 60)
+
+
+def rule(effect="NoExecute", **selector):
+    return {"deviceSelector": selector, "taint": TAINT | {"effect": effect}}
+
+
+def progress(cluster):
+    (condition,) = cluster.get(DeviceTaintRule, "ill").status.conditions
+    return f"{condition.status} {condition.reason}: {condition.message}"
+
+
+@pytest.fixture
+def tolerant(start):
+    """A pod that tolerates taints for a minute."""
+    cluster = start("device-taint-eviction", emulated_version="1.37")
+    toleration = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 60}
+    user = cluster.put(Pod, "web", **pod())
+    cluster.put(ResourceClaim, "gpu", **allocated(user, tolerations=[toleration]))
+    for generation in (1, 2):
+        cluster.put(ResourceSlice, f"a{generation}", spec=gpus(generation=generation))
+    cluster.wait()
+    return cluster
+
+
+def test_a_rule_is_a_dry_run_until_its_effect_is_no_execute(tolerant):
+    tolerant.put(DeviceTaintRule, "ill", spec=rule("None", driver="gpus"))
+    assert progress(tolerant) == (
+        "False NoEffect: 1 published device selected. 1 allocated device selected. 1 pod would be "
+        "evicted in 1 namespace if the effect was NoExecute. This information will not be updated "
+        "again. Recreate the DeviceTaintRule to trigger an update."
+    )
+    tolerant.edit(DeviceTaintRule, "ill", spec=rule())
+    assert (
+        progress(tolerant) == "True PodsPendingEviction: 1 pod needs to be evicted in 1 namespace."
+    )
+    tolerant.restart()
+    tolerant.wait(50)
+    assert not is_evicted(tolerant)
+    tolerant.wait(10)
+    assert is_evicted(tolerant)
+    assert progress(tolerant) == "False Completed: 1 pod evicted since starting the controller."
+
+
+@pytest.mark.parametrize(
+    ("spec", "expected"),
+    [
+        (rule("NoSchedule"), "False OtherEffect: Eviction only happens for the NoExecute effect."),
+        (rule(pool="b"), "False NotStarted: "),
+        ({"deviceSelector": None}, "False NotStarted: "),
+        (None, None),
+    ],
+)
+def test_changing_or_deleting_a_rule_cancels_its_evictions(tolerant, spec, expected):
+    tolerant.put(DeviceTaintRule, "ill", spec=rule())
+    tolerant.wait()
+    if spec is None:
+        tolerant.delete(DeviceTaintRule, "ill")
+    else:
+        tolerant.edit(DeviceTaintRule, "ill", spec=spec)
+        assert progress(tolerant) == expected
+    tolerant.wait(100)
+    assert tolerant.events("DeviceTaintManagerEviction") == ["Cancelling deletion"]
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_rule_evicts_and_counts_exactly_the_intolerant_pods_of_its_devices(start, seed):
+    rng = random.Random(seed)
+    cluster = start("device-taint-eviction", emulated_version="1.37", seed=seed)
+    cluster.delay(rng.choice([Pod, ResourceClaim, DeviceTaintRule]), 2)
+    names = {"driver": ("gpus", "nics"), "pool": "ab", "device": "01"}
+    selector = {key: rng.choice(each) for key, each in names.items() if rng.random() < 0.4}
+    cluster.put(DeviceTaintRule, "ill", spec=rule(**selector))
+    expected = []
+    for name in "abcdefghij":
+        device = {key: rng.choice(each) for key, each in names.items()}
+        limit = rng.choice([{}, {"tolerationSeconds": 0}, {"tolerationSeconds": 20}])
+        tolerations = [{"operator": "Exists", "effect": "NoExecute"} | limit]
+        user = cluster.put(Pod, name, **pod())
+        cluster.put(ResourceClaim, name, **allocated(user, tolerations=tolerations, **device))
+        expected += [name] if limit and selector.items() <= device.items() else []
+    cluster.wait(40)
+    assert [x.metadata.name for x in cluster.all(Pod) if x.metadata.deletion_timestamp] == expected
+    outcome = f"Completed: {len(expected)} pod" if expected else "NotStarted"
+    assert progress(cluster).startswith(f"False {outcome}")

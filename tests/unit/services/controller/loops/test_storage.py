@@ -271,3 +271,39 @@ def test_a_claim_that_found_no_node_gets_a_volume_once_one_is_usable(start):
     assert cluster.names(Pv) == []
     cluster.edit(Node, "a", spec={"unschedulable": False})
     assert phases(cluster, Pvc) == ["Bound"]
+
+
+def unused(cluster):
+    return [(x.status, x.reason) for x in cluster.get(Pvc, "data").status.conditions]
+
+
+def test_a_bound_pvc_is_unused_while_no_unfinished_pod_references_it(start):
+    cluster = start("persistentvolumeclaim-protection", emulated_version="1.37")
+    idle, used = [("True", "NoPodsUsingPVC")], [("False", "PodUsingPVC")]
+    running = {"containerStatuses": [{"name": "main", "state": {"running": {}}}]}
+    stopped = {"containerStatuses": [{"name": "main", "state": {"terminated": {}}}]}
+    for change, expected in (
+        (lambda: cluster.put(Pvc, "data", **claim()), []),
+        (lambda: cluster.edit(Pvc, "data", status={"phase": "Bound"}), idle),
+        (lambda: cluster.put(Pod, "pending", **pod("", "data")), used),
+        (lambda: cluster.edit(Pod, "pending", status={"phase": "Failed"}), idle),
+        (lambda: cluster.put(Pod, "web", **pod(claim="data") | {"status": running}), used),
+        (lambda: cluster.delete(Pod, "web"), used),
+        (lambda: cluster.edit(Pod, "web", status=stopped), idle),
+    ):
+        change()
+        assert unused(cluster) == expected
+
+
+@pytest.mark.parametrize("is_owner", [True, False])
+def test_an_ephemeral_volume_uses_only_its_own_pvc(start, is_owner):
+    cluster = start("persistentvolumeclaim-protection", emulated_version="1.37")
+    user = cluster.put(Pod, "web", **pod(volumes=[{"name": "tmp", "ephemeral": {}}]))
+    cluster.put(Pvc, "web-tmp", user if is_owner else None, **claim(), status={"phase": "Bound"})
+    assert cluster.get(Pvc, "web-tmp").status.conditions[0].status == str(not is_owner)
+
+
+def test_pvcs_get_no_unused_condition_before_1_37(start):
+    cluster = start("persistentvolumeclaim-protection")
+    cluster.put(Pvc, "data", **claim(), status={"phase": "Bound"})
+    assert unused(cluster) == []

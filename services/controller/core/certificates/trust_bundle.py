@@ -1,0 +1,41 @@
+"""Publishes the API server's CA as a ClusterTrustBundle.
+
+Source: Kubernetes pkg/controller/certificates/clustertrustbundlepublisher.
+"""
+
+import hashlib
+from collections.abc import Iterator, Sequence
+
+from pybernetes.api.certificates_v1 import ClusterTrustBundle
+from pybernetes.primitives.dataclass import dataclass
+
+from ..actions import Action, Create, Delete, Patch
+
+SIGNER = "kubernetes.io/kube-apiserver-serving"
+_HASH_DIGITS = 24
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """The inputs of one reconcile."""
+
+    bundles: Sequence[ClusterTrustBundle]
+    """The signer's bundles."""
+    ca_bundle: str
+    """The CA bundle in PEM; if empty, nothing is published."""
+
+
+def reconcile(observed: Observed) -> Iterator[Action]:
+    """Publish the bundle under its hash; only then delete the signer's other bundles."""
+    pem = observed.ca_bundle
+    if not pem:
+        return
+    digest = hashlib.sha256(pem.encode()).hexdigest()[:_HASH_DIGITS]
+    name = f"{SIGNER.replace('/', ':')}:{digest}"
+    bundles = {each.metadata.name: each for each in observed.bundles}
+    current, spec = bundles.pop(name, None), {"signerName": SIGNER, "trustBundle": pem}
+    if current is None:
+        yield Create(ClusterTrustBundle, {"metadata": {"name": name}, "spec": spec})
+    elif current.spec.trust_bundle != pem:
+        yield Patch(current, {"spec": spec})
+    yield from (Delete(each) for each in bundles.values() if not each.metadata.deletion_timestamp)

@@ -1,0 +1,125 @@
+"""The EvictionInProgress condition of a DeviceTaintRule.
+
+Source: Kubernetes pkg/controller/devicetainteviction. Differs: a restart of the controller changes
+neither the result of a dry run nor the condition of a completed eviction.
+"""
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+
+import msgspec
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.api.meta_v1 import Condition
+from pybernetes.api.resource_v1 import DeviceTaintRule, ResourceClaim
+from pybernetes.machinery import conditions, timestamps
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import device_taints
+
+from ..actions import Action, Patch, tree_of
+from . import eviction
+
+CONDITION = "EvictionInProgress"
+PERIOD = timedelta(seconds=10)
+"""The shortest time between two updates for the same generation. Source: ruleStatusPeriod."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """The inputs of one reconcile."""
+
+    rule: DeviceTaintRule
+    claims: Sequence[ResourceClaim]
+    """The ResourceClaims with a device that the rule selects."""
+    users: Sequence[tuple[Pod, ResourceClaim]]
+    """The pods that those are reserved for."""
+    published: int
+    """For the effect None, the number of selected devices in ResourceSlices."""
+    evicted: int
+    """The number of pods that this process has evicted because of the rule."""
+    now: datetime
+
+
+def update_at(rule: DeviceTaintRule, now: datetime) -> datetime | None:
+    """Return when the condition may be updated; None if it is final for this generation."""
+    old = _current(rule)
+    if old is None or old.last_transition_time is None:
+        return now
+    return old.last_transition_time + PERIOD if rule.spec.taint.effect == "NoExecute" else None
+
+
+def evicts(rule: DeviceTaintRule, pod: Pod, claim: ResourceClaim, now: datetime) -> bool:
+    """Whether the rule, with the effect NoExecute, evicts a claim's pod now or later."""
+    devices = (each for each in eviction.devices_of(claim) if device_taints.selects(rule, each))
+    taint = msgspec.structs.replace(rule.spec.taint, effect="NoExecute")
+    observed = eviction.Observed(pod, (claim,), dict.fromkeys(devices, (taint,)), False, now)
+    return eviction.deadline(observed) is not None
+
+
+def reconcile(observed: Observed) -> Iterator[Action]:
+    """Write the condition if it differs. Its lastTransitionTime is that of any change."""
+    rule, now = observed.rule, observed.now
+    reason, message = _describe(observed)
+    if observed.evicted:
+        evicted = _count(observed.evicted, "pod", "pods")
+        message = f"{message} {evicted} evicted since starting the controller.".lstrip()
+    old = _current(rule)
+    if old is not None and (
+        (old.reason, old.message) == (reason, message)
+        or (old.reason, reason) == ("Completed", "NotStarted")
+    ):
+        return
+    new = conditions.put(
+        map(tree_of, rule.status.conditions),
+        CONDITION,
+        str(reason == "PodsPendingEviction"),
+        now=now,
+        reason=reason,
+        message=message,
+        extra={
+            "observedGeneration": rule.metadata.generation,
+            "lastTransitionTime": timestamps.format(now),
+        },
+    )
+    yield Patch(rule, {"status": {"conditions": new}}, subresource="status")
+
+
+def _describe(observed: Observed) -> tuple[str, str]:
+    """Return the condition's reason and message."""
+    rule = observed.rule
+    pending = {
+        (pod.metadata.namespace, pod.metadata.name)
+        for pod, claim in observed.users
+        if evicts(rule, pod, claim, observed.now)
+    }
+    where = _count(len({each for each, _ in pending}), "namespace", "different namespaces")
+    match rule.spec.taint.effect:
+        case "NoExecute" if pending:
+            pods = _count(len(pending), "pod needs", "pods need")
+            return "PodsPendingEviction", f"{pods} to be evicted in {where}."
+        case "NoExecute":
+            return "Completed" if observed.evicted else "NotStarted", ""
+        case "None":
+            devices = (each for claim in observed.claims for each in eviction.devices_of(claim))
+            allocated = sum(device_taints.selects(rule, each) for each in devices)
+            return "NoEffect", (
+                f"{_count(observed.published, 'published device', 'published devices')} selected. "
+                f"{_count(allocated, 'allocated device', 'allocated devices')} selected. "
+                f"{_count(len(pending), 'pod', 'pods')} would be evicted in {where} if the effect "
+                "was NoExecute. This information will not be updated again. "
+                "Recreate the DeviceTaintRule to trigger an update."
+            )
+        case _:
+            return "OtherEffect", "Eviction only happens for the NoExecute effect."
+
+
+def _current(rule: DeviceTaintRule) -> Condition | None:
+    """Return the condition, unless it is of an earlier generation."""
+    wanted = (CONDITION, rule.metadata.generation)
+    return next(
+        (x for x in rule.status.conditions if (x.type, x.observed_generation) == wanted), None
+    )
+
+
+def _count(number: int, one: str, many: str) -> str:
+    return f"{number} {one if number == 1 else many}"

@@ -1,0 +1,189 @@
+"""StorageVersionMigrations: runs those of one resource in turn, and reports on them and on its CRD.
+
+Source: Kubernetes pkg/controller/storageversionmigrator. Differs: a failed migration never changes
+the CRD's status.storedVersions.
+"""
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+
+from pybernetes.api.apiextensions_v1 import CustomResourceDefinition
+from pybernetes.api.storagemigration_v1 import StorageVersionMigration
+from pybernetes.machinery import conditions
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.primitives.dataclass import dataclass
+
+from ..actions import Action, Patch, RecheckAt, tree_of
+
+VERBS = ("update", "patch", "list")
+"""The verbs that a resource must support."""
+DISCOVERY_GRACE = timedelta(minutes=1)
+"""How long a new migration waits for its resource to appear."""
+_RUNNING = "The migration is running"
+_COMPLETED = "Migration completed"
+_MIGRATING = "StorageMigrating"
+
+
+@dataclass(frozen=True, slots=True)
+class Rewritten:
+    """How far the objects of a migration have been rewritten."""
+
+    total: int | None = None
+    """The number of objects that are older than the migration; None until they are counted."""
+    done: int = 0
+    error: str = ""
+    """The last error; it is transient unless `is_over`."""
+    is_over: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """The inputs of one reconcile."""
+
+    migration: StorageVersionMigration
+    crd: CustomResourceDefinition | None
+    resource: Resource | None
+    """The resource in discovery."""
+    version: str
+    """For a migration without one: the resource's latest version; empty if it lacks a verb."""
+    rewritten: Rewritten
+    now: datetime
+
+
+def pick(migrations: Sequence[StorageVersionMigration]) -> StorageVersionMigration | None:
+    """Return the migration of a resource that is running, or else the oldest that waits."""
+    return min(
+        (each for each in migrations if _is(each, "Running") or not _has_ended(each)),
+        key=lambda x: (not _is(x, "Running"), str(x.metadata.creation_timestamp), x.metadata.name),
+        default=None,
+    )
+
+
+def is_rewriting(migration: StorageVersionMigration) -> bool:
+    """Whether the migration's objects are to be rewritten now."""
+    is_running = _is(migration, "Running") and not _has_ended(migration)
+    return is_running and bool(migration.status.resource_version)
+
+
+def reconcile(observed: Observed) -> Iterator[Action]:
+    """Take the migration's next step."""
+    migration, rewritten = observed.migration, observed.rewritten
+    if _has_ended(migration):  # by another writer of the status
+        yield from _finish(observed, None)
+    elif not _is(migration, "Running"):
+        yield from _report(observed, _RUNNING)
+    elif not migration.status.resource_version:
+        yield from _begin(observed)
+    elif rewritten.is_over:
+        error = rewritten.error and f"migration encountered unhandled error: {rewritten.error}"
+        yield from _finish(observed, error)
+    elif rewritten != Rewritten():
+        yield from _report(observed, _progress(rewritten))
+
+
+def _begin(observed: Observed) -> Iterator[Action]:
+    """Record the CRD's generation, and the resourceVersion up to which objects are rewritten."""
+    migration, resource = observed.migration, observed.resource
+    if resource is None:
+        deadline = (migration.metadata.creation_timestamp or observed.now) + DISCOVERY_GRACE
+        if deadline > observed.now:
+            yield RecheckAt(deadline)
+        else:
+            yield from _finish(observed, "resource does not exist in discovery")
+    elif not observed.version:
+        name = f"{resource.group}/{resource.version}, Resource={resource.plural}"
+        text = f'resource "{name}" does not support discovery operations: [{" ".join(VERBS)}]'
+        yield from _finish(observed, text)
+    else:
+        if observed.crd is not None:
+            text = f"Migration {migration.metadata.name} is running"
+            yield _patch_crd(observed.crd, "MigrationRunning", text, observed.now, {})
+        yield _patch(migration, {"resourceVersion": observed.version})
+
+
+def _progress(rewritten: Rewritten) -> str:
+    text, total = _RUNNING, rewritten.total
+    if total is not None and total > rewritten.done:
+        text += f", {total - rewritten.done}/{total} objects not yet migrated"
+    elif total is not None:
+        text += f", {total} objects verified migrated"
+    return f"{text}; transient error: {rewritten.error}" if rewritten.error else text
+
+
+def _report(observed: Observed, message: str) -> Iterator[Action]:
+    old = [*map(tree_of, observed.migration.status.conditions)]
+    new = conditions.put(
+        old, "Running", "True", now=observed.now, reason="MigrationRunning", message=message
+    )
+    if new != old:
+        yield _patch(observed.migration, {"conditions": new})
+
+
+def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
+    """End with an error, with success ("") or with the result in the status (None).
+
+    The CRD comes first, so that whoever waits for the migration finds it updated.
+    """
+    migration, now = observed.migration, observed.now
+    if observed.crd is not None:
+        has_succeeded = _is(migration, "Succeeded") if error is None else not error
+        yield from _finish_crd(observed.crd, has_succeeded, now)
+    new = conditions.put(
+        map(tree_of, migration.status.conditions),
+        "Running",
+        "False",
+        now=now,
+        reason="MigrationCompleted",
+        message=_COMPLETED,
+        extra={"observedGeneration": migration.metadata.generation or ""},
+    )
+    if error is not None:
+        result = "Failed" if error else "Succeeded"
+        reason, message = f"StorageVersionMigration{result}", error or _COMPLETED
+        new = conditions.put(new, result, "True", now=now, reason=reason, message=message)
+    yield _patch(migration, {"conditions": new})
+
+
+def _finish_crd(
+    crd: CustomResourceDefinition, has_succeeded: bool, now: datetime
+) -> Iterator[Action]:
+    """Drop the old stored versions, unless the storage version may have changed meanwhile."""
+    began = next((each for each in crd.status.conditions if each.type == _MIGRATING), None)
+    if began is None or began.status != "True":
+        return
+    text = "The migration has succeeded {} the stored versions have {}"
+    if not has_succeeded:
+        yield _patch_crd(crd, "MigrationFailed", "The migration has failed", now, {})
+    elif began.observed_generation == crd.metadata.generation:
+        stored = {"storedVersions": [each.name for each in crd.spec.versions if each.storage]}
+        yield _patch_crd(crd, "MigrationSucceeded", text.format("and", "been updated"), now, stored)
+    else:
+        text = text.format("but", "not been updated due to a generation mismatch")
+        yield _patch_crd(crd, "MigrationSucceeded", text, now, {})
+
+
+def _patch_crd(
+    crd: CustomResourceDefinition, reason: str, message: str, now: datetime, status: Json
+) -> Patch:
+    new = conditions.put(
+        map(tree_of, crd.status.conditions),
+        _MIGRATING,
+        str(reason == "MigrationRunning"),
+        now=now,
+        reason=reason,
+        message=message,
+        extra={"observedGeneration": crd.metadata.generation},
+    )
+    return _patch(crd, status | {"conditions": new})
+
+
+def _patch(obj: StorageVersionMigration | CustomResourceDefinition, status: Json) -> Patch:
+    return Patch(obj, {"status": status}, subresource="status")
+
+
+def _is(migration: StorageVersionMigration, type_: str) -> bool:
+    return any((each.type, each.status) == (type_, "True") for each in migration.status.conditions)
+
+
+def _has_ended(migration: StorageVersionMigration) -> bool:
+    return _is(migration, "Succeeded") or _is(migration, "Failed")

@@ -1,0 +1,69 @@
+"""The Unused condition of bound PVCs.
+
+Source: Kubernetes pkg/controller/volume/pvcprotection. Differs: the pod cache decides alone,
+without a list of the namespace's pods; a pod that the cache shows late corrects the condition.
+"""
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+
+from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
+from pybernetes.machinery import conditions
+from pybernetes.primitives.dataclass import dataclass
+
+from .. import pods
+from ..actions import Action, Patch, tree_of
+from ..ownership import controller_of
+
+UNUSED = "Unused"
+_TEXTS = {
+    "True": ("NoPodsUsingPVC", "No pods are currently referencing this PVC"),
+    "False": ("PodUsingPVC", "A pod is currently referencing this PVC"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """The inputs of one reconcile."""
+
+    claim: PersistentVolumeClaim
+    pods: Sequence[Pod]
+    """The pods with a volume that has the PVC's name."""
+    now: datetime
+
+
+def reconcile(observed: Observed) -> Iterator[Action]:
+    """Set the condition; an unbound PVC gets none, since that would conflict with its binding."""
+    claim = observed.claim
+    if claim.status.phase != "Bound" or claim.metadata.deletion_timestamp is not None:
+        return
+    status = str(not any(_uses(pod, claim) for pod in observed.pods))
+    if not any((each.type, each.status) == (UNUSED, status) for each in claim.status.conditions):
+        reason, message = _TEXTS[status]
+        old = map(tree_of, claim.status.conditions)
+        new = conditions.put(old, UNUSED, status, now=observed.now, reason=reason, message=message)
+        yield Patch(claim, {"status": {"conditions": new}}, subresource="status")
+
+
+def has_ended(pod: Pod) -> bool:
+    """Whether a pod has finished, or is deleted and runs no container."""
+    if pod.metadata.deletion_timestamp is None or pods.is_terminal(pod):
+        return pods.is_terminal(pod)
+    status = pod.status
+    return all(
+        each.state.terminated is not None or each.state.waiting is not None
+        for each in (
+            *status.init_container_statuses,
+            *status.container_statuses,
+            *status.ephemeral_container_statuses,
+        )
+    )
+
+
+def _uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
+    """An unscheduled pod counts too. An ephemeral volume uses only a PVC that its pod owns."""
+    owner = controller_of(claim.metadata)
+    sources = (volume.persistent_volume_claim for volume in pod.spec.volumes)
+    is_named = any(each and each.claim_name == claim.metadata.name for each in sources)
+    is_owned = owner is not None and owner.uid == pod.metadata.uid
+    return (is_named or is_owned) and not has_ended(pod)

@@ -1,0 +1,124 @@
+"""The part of the device taint eviction controller that follows DeviceTaintRules."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from itertools import product
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.api.resource_v1 import DeviceTaint, DeviceTaintRule, ResourceClaim, ResourceSlice
+from pybernetes.client.kinds import Key
+from pybernetes.rules import device_taints
+
+from ...core.devices import taint_rules
+from ...core.devices.eviction import Device, consumers_of, devices_of, is_marked
+from ..parts import ControllerContext
+
+
+class TaintRules:
+    """Finds the rules of a device, and maintains the rules' status."""
+
+    def __init__(self, context: ControllerContext, enqueue_pod: Callable[[Key], None]) -> None:
+        caches = context.caches
+        self.rules = caches.of(DeviceTaintRule)
+        self._pods, self._claims = caches.pods, caches.of(ResourceClaim)
+        self._slices = caches.of(ResourceSlice)
+        self._clock = context.clock
+        self._enqueue_pod = enqueue_pod
+        self._evicted: Counter[str] = Counter()
+        """The number of evicted pods, by the rule's uid."""
+        self.rules.add_index("selector", lambda rule: (_selector_key(rule),))
+        self._claims.add_index(
+            "selector", lambda claim: (key for each in devices_of(claim) for key in _keys(each))
+        )
+        self.controller = context.controller(
+            "device-taint-rule",
+            observe=self._observe,
+            reconcile=taint_rules.reconcile,
+            keys=lambda: (rule.metadata.name for rule in self.rules.list()),
+            needs=(self.rules, self._pods, self._claims, self._slices),
+            size=lambda observed: len(observed.users),
+        )
+        self.rules.add_handler(self._rule_changed)
+        self._claims.add_handler(self._enqueue_rules_of)
+        self._pods.add_handler(self._pod_changed)
+
+    def taints_of(self, device: Device) -> Iterator[DeviceTaint]:
+        """Yield the NoExecute taints that rules add to a device."""
+        return (rule.spec.taint for rule in self._evicting(device))
+
+    def _evicting(self, device: Device) -> Iterator[DeviceTaintRule]:
+        rules = (rule for key in _keys(device) for rule in self.rules.by_index("selector", key))
+        return (rule for rule in rules if rule.spec.taint.effect == "NoExecute")
+
+    async def _observe(self, name: str) -> taint_rules.Observed | None:
+        rule, now = self.rules.get("", name), self._clock.now()
+        if rule is None or (due := taint_rules.update_at(rule, now)) is None:
+            return None
+        if due > now:
+            self.controller.queue.recheck_after(name, (due - now).total_seconds())
+            return None
+        claims = self._claims.by_index("selector", _selector_key(rule))
+        users = [(pod, claim) for claim in claims for pod in self._pods_of(claim)]
+        published = self._published(rule) if rule.spec.taint.effect == "None" else 0
+        evicted = self._evicted[rule.metadata.uid]
+        return taint_rules.Observed(rule, claims, users, published, evicted, now)
+
+    def _pods_of(self, claim: ResourceClaim) -> Iterator[Pod]:
+        for each in claim.status.reserved_for:
+            pod = self._pods.get(claim.metadata.namespace, each.name)
+            if pod is not None and pod.metadata.uid == each.uid:
+                yield pod
+
+    def _published(self, rule: DeviceTaintRule) -> int:
+        """Count the selected devices in the newest generation of each pool."""
+        specs = sorted((x.spec for x in self._slices.list()), key=lambda x: x.pool.generation)
+        newest = {(spec.driver, spec.pool.name): spec.pool.generation for spec in specs}
+        return sum(
+            device_taints.selects(rule, (spec.driver, spec.pool.name, device.name))
+            for spec in specs
+            if spec.pool.generation == newest[spec.driver, spec.pool.name]
+            for device in spec.devices
+        )
+
+    def _enqueue_rules_of(self, *claims: ResourceClaim | None) -> None:
+        for device in {device for claim in claims for device in devices_of(claim)}:
+            for rule in self._evicting(device):
+                self.controller.queue.add(rule.metadata.name)
+
+    def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
+        """An eviction counts once the cache shows it, so that no pod is also counted as pending."""
+        pod = old or new
+        assert pod is not None
+        claims = self._claims.by_index("consumer", pod.metadata.uid)
+        self._enqueue_rules_of(*claims)
+        if claims and is_marked(new or pod) and (new is None or new.metadata.deletion_timestamp):
+            self._evicted.update(
+                {
+                    rule.metadata.uid
+                    for claim in claims
+                    for device in devices_of(claim)
+                    for rule in self._evicting(device)
+                    if taint_rules.evicts(rule, pod, claim, self._clock.now())
+                }
+            )
+
+    def _rule_changed(self, old: DeviceTaintRule | None, new: DeviceTaintRule | None) -> None:
+        if new is not None:
+            self.controller.queue.add(new.metadata.name)
+        elif old is not None:
+            del self._evicted[old.metadata.uid]
+        if old is None or new is None or old.spec != new.spec:
+            for rule in filter(None, (old, new)):
+                for claim in self._claims.by_index("selector", _selector_key(rule)):
+                    for key in consumers_of(claim):
+                        self._enqueue_pod(key)
+
+
+def _selector_key(rule: DeviceTaintRule) -> str:
+    selector = rule.spec.device_selector
+    return "" if selector is None else repr((selector.driver, selector.pool, selector.device))
+
+
+def _keys(device: Device) -> Iterator[str]:
+    """Yield the keys of all selectors that match a device."""
+    return map(repr, product(*((name, None) for name in device)))

@@ -1,0 +1,117 @@
+"""The storage version migrator."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import aclosing
+
+from pybernetes.api.apiextensions_v1 import CustomResourceDefinition
+from pybernetes.api.storagemigration_v1 import StorageVersionMigration
+from pybernetes.client.raw import ApiResource
+from pybernetes.component.rpc.progress import Blocked
+from pybernetes.machinery import errors
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.tasks import TaskGroup
+
+from ...caches import metadata_type
+from ...core.storage import migration
+from ...discovery import GroupResource
+from ..parts import ControllerContext, on_change
+from .rewriting import Rewriter
+
+
+@dataclass(frozen=True, slots=True)
+class _Running:
+    uid: str
+    rewriter: Rewriter
+    task: asyncio.Task[None]
+
+
+class Migrator:
+    """Reconciles the migrations of each resource, and runs a Rewriter for the current one."""
+
+    name = "storage-version-migrator"
+
+    def __init__(self, context: ControllerContext) -> None:
+        self._context = context
+        self._migrations = migrations = context.caches.of(StorageVersionMigration)
+        migrations.add_index("resource", lambda each: ("/".join(_key(each)),))
+        self._running: dict[GroupResource, _Running] = {}
+        self._undiscovered: set[GroupResource] = set()
+        self._tasks = TaskGroup()
+        self._controller = context.controller(
+            self.name,
+            observe=self._observe,
+            reconcile=migration.reconcile,
+            keys=lambda: map(_key, migrations.list()),
+            needs=(migrations,),
+        )
+        migrations.add_handler(on_change(lambda each: self._controller.queue.add(_key(each))))
+        context.discovery.add_handler(self._retry_undiscovered)
+        context.client.progress.add(self)
+
+    def left(self) -> Iterator[str]:
+        """Yield the resources that are being rewritten."""
+        for (group, plural), each in self._running.items():
+            name, error = errors.qualified(group, plural), each.rewriter.state.error
+            yield Blocked(f"{name} ({error})") if error else name
+
+    async def run(self, workers: int) -> None:
+        """Run until cancelled."""
+        try:
+            async with TaskGroup() as self._tasks:
+                await self._controller.run(workers)
+        finally:
+            self._running.clear()
+
+    async def _observe(self, key: GroupResource) -> migration.Observed | None:
+        current = migration.pick(self._migrations.by_index("resource", "/".join(key)))
+        rewritten = self._follow(key, current)
+        if current is None:
+            return None
+        self._undiscovered.add(key)  # before the request: a CRD may appear meanwhile
+        discovered = (await self._context.discovery.all()).get(key)
+        crd, version = await self._crd(key), ""
+        if discovered is not None:
+            self._undiscovered.discard(key)
+            if not current.status.resource_version:  # after the CRD, whose change it must follow
+                version = await self._latest_version(discovered)
+        resource = None if discovered is None else discovered.resource
+        now = self._context.clock.now()
+        return migration.Observed(current, crd, resource, version, rewritten, now)
+
+    def _follow(
+        self, key: GroupResource, current: StorageVersionMigration | None
+    ) -> migration.Rewritten:
+        """Start or stop the resource's Rewriter, and return its state."""
+        uid = current.metadata.uid if current and migration.is_rewriting(current) else ""
+        if key in self._running and self._running[key].uid != uid:
+            self._running.pop(key).task.cancel()
+        if current is None or not uid:
+            return migration.Rewritten()
+        if key not in self._running:
+            version, queue = int(current.status.resource_version), self._controller.queue
+            rewriter = Rewriter(self._context, key, version, lambda: queue.add(key))
+            task = self._tasks.create_task(rewriter.run(), name=f"migration-{key[1]}")
+            self._running[key] = _Running(uid, rewriter, task)
+        return self._running[key].rewriter.state
+
+    async def _crd(self, key: GroupResource) -> CustomResourceDefinition | None:
+        try:
+            return await self._context.client.get(CustomResourceDefinition, errors.qualified(*key))
+        except errors.NotFound:
+            return None
+
+    async def _latest_version(self, discovered: ApiResource) -> str:
+        if not set(migration.VERBS).issubset(discovered.verbs):
+            return ""
+        kind = metadata_type(discovered.resource)
+        async with aclosing(self._context.client.pages(kind, limit=1)) as pages:
+            return (await anext(pages)).resource_version
+
+    def _retry_undiscovered(self) -> None:
+        while self._undiscovered:
+            self._controller.queue.add(self._undiscovered.pop())
+
+
+def _key(obj: StorageVersionMigration) -> GroupResource:
+    return obj.spec.resource.group, obj.spec.resource.resource

@@ -1,0 +1,128 @@
+"""Rewrites the stored objects of one resource, a page at a time.
+
+The API server stores the result of an empty patch if the object has an old storage version or
+encryption key. A rewritten object is newer than the migration, so a restart skips it.
+"""
+
+import asyncio
+import random
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from dataclasses import replace
+from itertools import count
+from typing import Any
+
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.machinery import errors
+from pybernetes.machinery.resource import Resource
+from pybernetes.primitives.backoff import delay_s
+from pybernetes.tasks import TaskGroup
+
+from ...caches import Metadata, metadata_type
+from ...core.storage.migration import Rewritten
+from ...discovery import GroupResource
+from ..parts import ControllerContext
+
+PAGE_OBJECTS = 500
+CONCURRENT_PATCHES = 10
+BACKOFF_INITIAL_S = 0.1
+BACKOFF_MAX_S = 10.0
+
+_TRANSIENT = (
+    *(errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Internal),
+    errors.Unexplained,
+    errors.Gone,  # the list's resourceVersion was compacted
+    errors.NotFound,  # the CRD has changed; discovery tells how
+)
+
+
+class Rewriter:
+    """One migration's pass over the objects that are not newer than `version`."""
+
+    def __init__(
+        self,
+        context: ControllerContext,
+        key: GroupResource,
+        version: int,
+        moved: Callable[[], None],
+    ) -> None:
+        """`moved` is called when `state` is worth reporting."""
+        self.state = Rewritten()
+        self._context = context
+        self._key = key
+        self._version = version
+        self._moved = moved
+        self._last = ""
+        """The last rewritten object, at which a retry continues: lists are in key order."""
+
+    async def run(self) -> None:
+        """Run until all objects are rewritten, or a request is refused."""
+        rng = random.Random()
+        for attempt in count():
+            try:
+                failure = await self._attempt()
+            except _TRANSIENT as error:
+                self._report(error=error.message)
+            except errors.ApiError as error:
+                return self._report(error=error.message, is_over=True)
+            else:
+                return self._report(error=failure, is_over=True)
+            await asyncio.sleep(
+                delay_s(attempt, initial_s=BACKOFF_INITIAL_S, max_s=BACKOFF_MAX_S, rng=rng)
+            )
+
+    async def _attempt(self) -> str:
+        """Return why the objects cannot be rewritten, or "" once they are. Raises ApiError."""
+        discovered = (await self._context.discovery.all()).get(self._key)
+        if discovered is None:
+            return "unable to obtain GVR from discovery"
+        if self.state.total is None:
+            sizes = [len(page) async for page in self._pages(discovered.resource)]
+            self._report(total=sum(sizes), error="")
+        async with aclosing(self._pages(discovered.resource)) as pages:
+            async for page in pages:
+                for start in range(0, len(page), CONCURRENT_PATCHES):
+                    await self._rewrite(page[start : start + CONCURRENT_PATCHES])
+                self._moved()
+        return ""
+
+    async def _pages(self, resource: Resource) -> AsyncGenerator[list[Metadata], None]:
+        after, kind = self._last, metadata_type(resource)
+        async with aclosing(self._context.client.pages(kind, limit=PAGE_OBJECTS)) as pages:
+            async for page in pages:
+                old = (x for x in page.items if int(x.metadata.resource_version) <= self._version)
+                yield [obj for obj in old if _key(obj) > after]
+
+    async def _rewrite(self, objects: list[Metadata]) -> None:
+        failure = None
+        try:
+            async with TaskGroup() as tasks:
+                for obj in objects:
+                    tasks.create_task(_patch(self._context.client, obj))
+        except* errors.ApiError as failures:
+            failure = failures.exceptions[0]
+        if failure is not None:
+            raise failure
+        self._last = _key(objects[-1])
+        self.state = replace(self.state, done=self.state.done + len(objects), error="")
+
+    def _report(self, **changes: Any) -> None:
+        self.state = replace(self.state, **changes)
+        self._moved()
+
+
+async def _patch(client: ObjectsClient, obj: Metadata) -> None:
+    """An object that was written or deleted since the list needs no rewrite."""
+    meta = obj.metadata
+    patch = {"metadata": {"resourceVersion": meta.resource_version}}
+    try:
+        await client.patch(type(obj), meta.name, patch, meta.namespace)
+    except errors.Conflict:
+        return
+    except errors.NotFound as error:
+        if error.details.get("name") != meta.name:  # the version is no longer served
+            raise
+
+
+def _key(obj: Metadata) -> str:
+    return f"{obj.metadata.namespace}/{obj.metadata.name}"
