@@ -123,3 +123,16 @@ def test_node_declares_its_features(cluster: LocalCluster) -> None:
     status = cluster.kubectl_json("get", "node/node-1")["status"]
     assert "RestartAllContainersOnContainerExits" in status["declaredFeatures"]
     assert status["nodeInfo"]["runningInUserNamespace"] in (True, False)
+
+
+def test_events_of_the_node_have_its_uid(cluster: LocalCluster) -> None:
+    uid = cluster.kubectl_json("get", "node/node-1")["metadata"]["uid"]
+    selector = f"involvedObject.uid={uid},reason=NodeHasSufficientPID"
+    until(lambda: cluster.kubectl_json("get", "events", "--field-selector", selector)["items"])
+
+
+def test_missing_pull_secret_is_not_reported_without_a_failed_pull(cluster: LocalCluster) -> None:
+    apply(cluster, pod("present", "", {}, imagePullSecrets=[{"name": "missing"}]))
+    wait_for_logs(cluster, "present")
+    until(lambda: "Started" in cluster.kubectl("events", "--for=pod/present"))
+    assert "ImagePullSecret" not in cluster.kubectl("events", "--for=pod/present")

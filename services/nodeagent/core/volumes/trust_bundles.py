@@ -4,13 +4,12 @@ Source: kubelet, pkg/kubelet/clustertrustbundle. Differs: certificates are sorte
 """
 
 import base64
-import binascii
-import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.api.core_v1 import ClusterTrustBundleProjection
+from pybernetes.formats.pem_blocks import blocks
 from pybernetes.machinery import labels
 from pybernetes.machinery.errors import BadRequest
 
@@ -22,10 +21,6 @@ if TYPE_CHECKING:
 CACHED_MAX: Final = 32
 """Normalized files that are kept, since every sync of a pod asks for them."""
 PEM_COLUMNS: Final = 64
-_BLOCK: Final = (
-    r"(?m)^-----BEGIN CERTIFICATE-----[ \t\r]*\n(?:[^\n:]*:.*\n)*"
-    r"([A-Za-z0-9+/= \t\r\n]*)^-----END CERTIFICATE-----[ \t\r]*$"
-)
 
 
 def selected(
@@ -61,11 +56,8 @@ def trust_anchors(
 
 def normalized(pem: str) -> Iterator[bytes]:
     """Yield the certificates of a PEM text, without headers and the text between them."""
-    for body in re.findall(_BLOCK, pem):
-        try:
-            text = base64.b64encode(base64.b64decode("".join(body.split()), validate=True))
-        except binascii.Error:
-            continue  # for Go, and so for validation, this is text between the blocks
+    for block in blocks(pem):
+        text = base64.b64encode(block.der)
         lines = (text[at : at + PEM_COLUMNS] for at in range(0, len(text), PEM_COLUMNS))
         yield b"\n".join((b"-----BEGIN CERTIFICATE-----", *lines, b"-----END CERTIFICATE-----\n"))
 

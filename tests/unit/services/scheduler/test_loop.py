@@ -19,6 +19,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SequentialIds
 from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery import errors
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.services.scheduler.bind.cycle import BindingCycle
 from pybernetes.services.scheduler.bind.devices import DeviceBinder
@@ -48,7 +49,9 @@ async def fake() -> AsyncIterator[FakeObjects]:
 
 
 @asynccontextmanager
-async def scheduling(fake: FakeObjects, *profiles: Json, **out_of_tree: Any) -> AsyncIterator[None]:
+async def scheduling(
+    fake: FakeObjects, *profiles: Json, release: Release = DEFAULT, **out_of_tree: Any
+) -> AsyncIterator[None]:
     """Run a scheduler inside the block; leaving it cancels the scheduler abruptly.
 
     `profiles` are its configured profiles; `out_of_tree` are its plugins by name.
@@ -64,8 +67,8 @@ async def scheduling(fake: FakeObjects, *profiles: Json, **out_of_tree: Any) -> 
         )
         try:
             async with asyncio.TaskGroup() as tasks:
-                informers = Informers(client, tasks, rng=rng)
-                cluster = Cluster()
+                informers = Informers(client, tasks, rng=rng, release=release)
+                cluster = Cluster(release)
                 reporter = Reporter(client, recorder, clock)
                 binder = Binder(client, DeviceBinder(client, cluster, clock), Extenders(), rng)
                 scheduler = Scheduler(
@@ -74,7 +77,10 @@ async def scheduling(fake: FakeObjects, *profiles: Json, **out_of_tree: Any) -> 
                     reporter,
                     Evictor(client, recorder, clock),
                     cluster,
-                    [profile_of(cluster, each, plugins) for each in settings.profiles],
+                    [
+                        profile_of(cluster, each, plugins, release=release)
+                        for each in settings.profiles
+                    ],
                     Extenders(),
                     binds_max=8,
                     clock=clock,

@@ -207,3 +207,10 @@ async def test_cri_exec_closes_its_connection_if_the_command_cannot_be_killed() 
         with pytest.raises(OSError, match="Too many open files"):
             await session.close()
         assert writer.is_closing()
+
+
+def test_cri_gets_variables_that_are_not_utf_8() -> None:
+    sandbox = SandboxConfig(uid="u", name="w", namespace="n", hostname="w", ip="")
+    run = replace(RUN, env={"A": b"\xff".decode(errors="surrogateescape")})
+    config = messages.container_config(NODE, sandbox, run, [], IMAGE, "", "")
+    assert [each.value for each in config.envs] == [b"\xff"]

@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery.releases import DEFAULT, NEWEST
 from pybernetes.services.nodeagent.core.http.pods import as_running
 from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
@@ -19,12 +20,14 @@ from tests.support.builders import pod, pod_tree
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def condition(type_, tree, code=None):
+def condition(type_, tree, code=None, release=DEFAULT):
     phase = Phase.RUNNING if code is None else Phase.EXITED
     run = ContainerRun("main", 0, "x://main", "i", "i", phase, NOW, exit_code=code or 0)
     run = run if code is None else replace(run, finished_at=NOW + timedelta(seconds=1))
     observed, health = Observed(Sandbox("10.0.0.2"), {"main": (run,)}), Health(True, True)
-    inputs = Inputs(msgspec.convert(tree, Pod), observed, {"main": health}, {}, NOW)
+    inputs = Inputs(
+        msgspec.convert(tree, Pod), observed, {"main": health}, {}, NOW, release=release
+    )
     conditions = status(Report(inputs, decide(inputs), "10.0.0.1")).conditions
     return next((each.status, each.reason) for each in conditions if each.type == type_)
 
@@ -59,3 +62,9 @@ def test_only_running_containers_are_listed_as_running(phase):
     assert (listed and listed["spec"]["containers"]) == (
         [{"name": "main", "image": "i", "resources": {}}] if phase is Phase.RUNNING else None
     )
+
+
+@pytest.mark.parametrize(("release", "reason"), [(DEFAULT, ""), (NEWEST, "PodSandboxNotReady")])
+def test_stopped_sandbox_has_a_reason_from_1_37_on(release, reason):
+    tree = pod_tree(uid="u", restartPolicy="Never")
+    assert condition("PodReadyToStartContainers", tree, 0, release) == ("False", reason)

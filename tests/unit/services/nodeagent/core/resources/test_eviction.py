@@ -221,3 +221,11 @@ def test_empty_dir_pod_and_container_storage_limits_cause_eviction() -> None:
     assert decision.message == 'Container main exceeded its local ephemeral storage limit "2Mi". '
     assert not decision.is_disruption
     assert for_limits(pod("a", {"limits": {"ephemeral-storage": "3Mi"}}), usage) is None
+
+
+def test_sidecar_above_its_storage_limit_causes_eviction() -> None:
+    limits = {"limits": {"ephemeral-storage": "2Mi"}}
+    sidecar = {"name": "main", "restartPolicy": "Always", "resources": limits}
+    tree = pod_tree("a", containers=[{"name": "other"}], initContainers=[sidecar])
+    usage = msgspec.structs.replace(stats("a", disk_mib=3), ephemeral_storage=None)
+    assert for_limits(msgspec.convert(tree, Pod), usage).signal == "ephemeralcontainerfs.limit"

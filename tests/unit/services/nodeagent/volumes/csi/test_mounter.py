@@ -296,3 +296,11 @@ async def test_mounted_volume_is_expanded_online(bench: Bench) -> None:
         pvc_status = bench.fake.get(PersistentVolumeClaim, "data", "default").status
         assert (pvc_status.capacity, pvc_status.conditions) == ({"storage": "2Gi"}, ())
         await bench.volumes.remove("a")
+
+
+async def test_csi_node_of_an_earlier_node_gets_the_new_owner(bench: Bench) -> None:
+    owner = {"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "earlier"}
+    bench.fake.put(CSINode, {"metadata": {"name": "n", "ownerReferences": [owner]}})
+    await bench.volumes.drivers.changed([])
+    (new,) = bench.fake.get(CSINode, "n").metadata.owner_references
+    assert new.uid == bench.fake.get(Node, "n").metadata.uid

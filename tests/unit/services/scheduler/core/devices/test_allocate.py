@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
+from pybernetes.machinery.releases import DEFAULT, NEWEST, Release
 from pybernetes.services.scheduler.core.devices.inventory import Devices
 from pybernetes.services.scheduler.core.framework import NodeInfo, PluginError, PodInfo
 from pybernetes.services.scheduler.core.plugins.dynamic_resources import DynamicResources
@@ -60,9 +61,9 @@ def claim(*requests: Tree, name: str = "c", **spec: Any) -> Tree:
     return {"metadata": meta, "spec": {"devices": {"requests": requests, **spec}}}
 
 
-def inventory(*trees: Tree) -> Devices:
+def inventory(*trees: Tree, release: Release = DEFAULT) -> Devices:
     """An inventory with these ResourceSlices and ResourceClaims, and two DeviceClasses."""
-    devices = Devices()
+    devices = Devices(release)
     small = {"selectors": [{"cel": {"expression": "device.attributes['d'].size == 1"}}]}
     for name, spec in (("any", {"config": [SETUP]}), ("small", small)):
         meta = {"name": name}
@@ -328,3 +329,46 @@ def test_a_selector_is_not_evaluated_for_devices_that_cannot_be_used():
     assert allocation(devices, "c").startswith("error: class small: selector #0")
     devices.assume(consumer("x", name="first"), node_info())
     assert allocation(devices, "c") == "r=free"
+
+
+def shared(name, **policy):
+    tree = device(name, memory="4") | {"allowMultipleAllocations": True}
+    tree["capacity"]["memory"]["requestPolicy"] = policy or None
+    return tree
+
+
+def memory(amount, **more):
+    return request(capacity={"requests": {"memory": amount}}, **more)
+
+
+def test_negative_capacity_is_not_allocated():
+    assert allocation(inventory(pool(shared("a")), claim(memory("-1"))), "c") == NONE
+
+
+def test_step_of_zero_is_ignored():
+    nic = shared("a", default="1", validRange={"min": "1", "step": "0"})
+    assert allocation(inventory(pool(nic), claim(memory("2"))), "c") == "r=a"
+
+
+def test_request_for_all_devices_waits_while_one_is_full():
+    claims = claim(memory("4"), name="x"), claim(memory("1", allocationMode="All"))
+    devices = inventory(pool(shared("a"), shared("b")), *claims)
+    assert allocation(devices, "c") == "r=a r=b"
+    devices.assume(consumer("x", name="first"), node_info())
+    assert allocation(devices, "c") == NONE
+
+
+def test_selector_error_names_the_device_from_1_37_on():
+    devices = inventory(pool("a"), claim(request(deviceClassName="small")), release=NEWEST)
+    assert allocation(devices, "c").startswith(
+        "error: class small: selector #0 on device d/p/a: CEL runtime error: no such key: size."
+        " consider using CEL optional chaining"
+    )
+
+
+def test_configuration_for_all_requests_names_none_from_1_37_on():
+    both = claim(request(), request("s"), config=[{"requests": ["s"], **SETUP}])
+    devices = inventory(pool("a", "b"), both, release=NEWEST)
+    devices.assume(consumer("c"), node_info())
+    configs = devices.assumed_allocation("c").devices.config
+    assert [(x.source, x.requests) for x in configs] == [("FromClass", ()), ("FromClaim", ("s",))]

@@ -3,6 +3,7 @@
 import msgspec
 
 from pybernetes.api.core_v1 import Node
+from pybernetes.machinery.releases import DEFAULT, NEWEST
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.plugins.image_locality import ImageLocality
@@ -39,3 +40,10 @@ def test_removed_images_and_nodes_no_longer_count() -> None:
     assert scores(cache) == {"a": 100}
     cache.set_node(msgspec.convert(node_tree("a"), Node))
     assert scores(cache) == {"a": 0}
+
+
+def test_image_volume_counts_like_a_container_from_1_37_on() -> None:
+    cache = cluster(a={"data:1": 1000})
+    info = PodInfo.of(pod(volumes=[{"name": "v", "image": {"reference": "data:1"}}]))
+    plugins = (ImageLocality(cache.images, release) for release in (DEFAULT, NEWEST))
+    assert [each.score(info, cache.snapshot()[0]) for each in plugins] == [100, 49]
