@@ -74,8 +74,7 @@ async def start(
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     recorder = EventRecorder(client, component="kubelet", clock=clock, ids=ids, host=name)
-    informers = Informers(client, tasks, managed_fields=False, release=config.release)
-    freezer = _thawed(runtime, config)
+    informers, freezer = Informers(client, tasks, managed_fields=False), _thawed(runtime, config)
     pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
     services, local = informers.of(Service), LocalVolumes(client, informers, config, freezer)
     addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
@@ -96,8 +95,7 @@ async def start(
     )
     actions = _with_simulator(actions, client, informers, pods)
     manager = PodManager(pods, actions, client, clock, tasks, extension)
-    sources.on_change = volumes.on_change = devices.on_change = manager.on_dependency_change
-    _project_certificates(actions, client, informers, manager.on_dependency_change)
+    _follow_dependencies(actions, sources, client, informers, manager.on_dependency_change)
     plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
     await runtime.start(manager.on_change)
     annotations = {**credentials.annotations(), **await enforce_size(groups, runtime)}
@@ -165,18 +163,21 @@ def _with_simulator(
     return replace(actions, prober=prober, simulator=simulator)
 
 
-def _project_certificates(
+def _follow_dependencies(
     actions: PodActions,
+    sources: Sources,
     client: ObjectsClient,
     informers: Informers,
     on_change: Callable[[str], None],
 ) -> None:
+    """Have everything that a pod waits for call `on_change` with its UID."""
+    sources.on_change = actions.volumes.on_change = actions.devices.on_change = on_change
     config, references = actions.config, actions.references
-    if not config.release.disables("ClusterTrustBundleProjection"):
+    if not actions.release.disables("ClusterTrustBundleProjection"):
         from .volumes.trust_bundles import TrustBundles
 
         references.trust_bundles = TrustBundles(informers, on_change)
-    if not config.release.disables("PodCertificateRequest"):
+    if not actions.release.disables("PodCertificateRequest"):
         from .volumes.pod_certificates import PodCertificates
 
         references.certificates = PodCertificates(

@@ -5,21 +5,19 @@ Source: kubelet, pkg/kubelet/clustertrustbundle. Differs: certificates are sorte
 
 import base64
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.api.core_v1 import ClusterTrustBundleProjection
 from pybernetes.formats.pem_blocks import blocks
 from pybernetes.machinery import labels
 from pybernetes.machinery.errors import BadRequest
+from pybernetes.primitives.memo import memoized
 
 from ..pods.environment import ConfigError
 
 if TYPE_CHECKING:
     from pybernetes.api.certificates_v1 import ClusterTrustBundle
 
-CACHED_MAX: Final = 32
-"""Normalized files that are kept, since every sync of a pod asks for them."""
 PEM_COLUMNS: Final = 64
 
 
@@ -62,6 +60,6 @@ def normalized(pem: str) -> Iterator[bytes]:
         yield b"\n".join((b"-----BEGIN CERTIFICATE-----", *lines, b"-----END CERTIFICATE-----\n"))
 
 
-@lru_cache(CACHED_MAX)
+@memoized  # every sync of a pod asks for it
 def _merged(texts: frozenset[str]) -> bytes:
     return b"".join(sorted({each for text in texts for each in normalized(text)}))
