@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from pybernetes.schema import scheme
-from tests.support.api_session import MERGE, ApiSession
+from tests.support.api_session import APPLY, MERGE, ApiSession
 from tests.support.apiserver_process import BOB
 from tests.support.kube_messages import message_of
 from tests.support.signer_objects import certificate, issued, stub_request
@@ -86,6 +86,9 @@ def test_bundle_of_a_signer_needs_attest(api):
         403,
         'user not permitted to attest for signerName "a.b/c"',
     )
+    typed = bundle | {"apiVersion": f"{GROUP}/v1", "kind": "ClusterTrustBundle"}
+    apply = "PATCH", f"{BUNDLES}/a.b:c:one?fieldManager=bob", typed
+    assert api.server.request(*apply, user=BOB, headers={"Content-Type": APPLY})[0] == 403
     api.post(BUNDLES, bundle)
     patch = partial(bob, "PATCH", f"{BUNDLES}/a.b:c:one")
     assert patch({"metadata": {"finalizers": ["a.b/c"]}}) == 200

@@ -25,7 +25,7 @@ class ClusterTrustBundles(Strategy):
 
     skips_schema_validation = True
     needs_resource_version = True
-    name_rule = staticmethod(lambda name: ())  # it depends on the signer
+    name_rule = staticmethod(lambda value: ())  # it depends on the signer
     field_paths: ClassVar[Mapping[str, str]] = {path: path for path in ("metadata.name", _SIGNER)}
     columns = (cols.NAME, cols.at("SignerName", _SIGNER, cols.NONE))
 
