@@ -30,6 +30,8 @@ HEADS: Final = 128
 
 _HELD_BY_VALUE: Final = frozenset({("meta.v1.ObjectMeta", "creationTimestamp")})
 """Non-pointer structs in Go that are nevertheless omitted from JSON when empty."""
+_ADDED_LATER: Final = frozenset({("storage.v1.CSINode", "status")})
+"""Non-pointer structs that the objects of an older release lack."""
 
 
 @cache
@@ -95,7 +97,7 @@ def _fill(
 
 def _absent(type_: Type, field: Field) -> bytes:
     """Return the encoding of an unset field."""
-    if not field.single or field.inline:
+    if not field.single or field.inline or (type_.name, field.json) in _ADDED_LATER:
         return b""
     if field.type is not None:
         if field.value:

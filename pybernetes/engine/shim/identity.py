@@ -31,11 +31,12 @@ def resolved(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
     if not gid.isdigit():
         raise StartError(f"unable to find group {group}: no matching entries in group file")
     member_of = [int(each[2]) for each in groups if name and name in each[3].split(",")]
+    home = rest[1] if len(rest) > 1 and rest[1] else "/"
     return spec._replace(
         uid=int(uid),
         gid=int(gid) if spec.gid is None else spec.gid,
         groups=spec.groups if spec.strict_groups else sorted({*spec.groups, *member_of}),
-        env={"HOME": rest[1] if len(rest) > 1 and rest[1] else "/", **spec.env},
+        env={**spec.env, "HOME": spec.env.get("HOME", home)},  # a default is last, as in runc
     )
 
 
