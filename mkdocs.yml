@@ -61,3 +61,4 @@ nav:
           - checklists/new-plugin.md
           - checklists/new-rpc.md
           - checklists/new-up-flag.md
+          - checklists/new-release.md

@@ -180,7 +180,7 @@ def _published_default(field: Field) -> Any:
         return ABSENT
     if field.type is not None:
         return {} if field.value and not field.type.json else ABSENT
-    if field.required and not field.presence:
+    if field.keep and not field.presence:
         return ZERO[field.scalar]
     return ABSENT
 

@@ -26,6 +26,6 @@ them on, and restarts the others by the supervisor's rule.
 API servers establish and finalize CRDs themselves (`controllers/crds.py`). A schema is compiled on
 first use, and stored objects are defaulted and converted on read (`core/custom/`).
 
-To serve an older Kubernetes version, `core/emulation/` takes away what later releases and feature
-gates added, which `pybernetes/machinery/releases.toml` lists (ADR 40).
+To serve a Kubernetes version, `core/emulation/` takes away what later releases and feature
+gates added, which `pybernetes/machinery/releases.toml` lists (ADR 40 and 46).
 """

@@ -18,6 +18,7 @@ samples:
   core.v1.ContainerStatus: {name: main}
   core.v1.ContainerStatus.user: {linux: {uid: 1, gid: 1}}
   core.v1.EnvVar: {name: a}
+  core.v1.NodeStatus.declaredFeatures: [A]
   core.v1.PodCondition: {type: Ready, status: "True"}
   core.v1.PodResourceClaim: {name: a, resourceClaimName: a}
   core.v1.PodSecurityContext.seLinuxChangePolicy: Recursive
@@ -347,7 +348,7 @@ probes:
     since: 37
     namespace: baseline
     create: {spec: {securityContext: {sysctls: [{name: net.ipv4.tcp_notsent_lowat, value: "1"}]}}}
-  capacity in steps of zero:
+  capacity in negative steps:
     kind: resource.k8s.io/v1/resourceslices
     since: 37
     create:
@@ -355,7 +356,7 @@ probes:
         devices:
           - name: a
             allowMultipleAllocations: true
-            capacity: {a: {value: 4, requestPolicy: {default: 1, validRange: {min: 1, step: 0}}}}
+            capacity: {a: {value: 4, requestPolicy: {default: 1, validRange: {min: 1, step: -1}}}}
   claim status that an update omits:
     <<: *pod
     since: 37

@@ -1,5 +1,6 @@
 """v1 Node. Source: Kubernetes pkg/registry/core/node/strategy.go."""
 
+import re
 from collections.abc import Mapping
 from typing import ClassVar
 
@@ -109,6 +110,7 @@ class Nodes(Strategy):
         yield from _validate_annotations(trees.annotations_of(obj))
         yield from _validate_taints(trees.items(obj, "spec.taints"), "metadata.taints")
         yield from _validate_resources(obj)
+        yield from _validate_features(trees.items(obj, "status.declaredFeatures"))
         swap = trees.at(obj, "status.nodeInfo.swap.capacity")
         yield from checks.positive("metadata.nodeSwapStatus.capacity", swap)
         cidrs = trees.items(obj, "spec.podCIDRs")
@@ -122,6 +124,8 @@ class Nodes(Strategy):
         """Forbid changing podCIDRs and providerID once they are set; validate status updates."""
         if subresource == "status":
             yield from _validate_resources(new)
+            features = (trees.items(each, "status.declaredFeatures") for each in (new, old))
+            yield from checks.introduced(_validate_features, *features)
             annotations = trees.annotations_of(new), trees.annotations_of(old)
             yield from checks.introduced(_validate_annotations, *annotations)
         addresses = trees.items(new, "status.addresses")
@@ -144,6 +148,24 @@ class Nodes(Strategy):
             **super().selectable_fields(obj),
             "spec.unschedulable": "true" if is_unschedulable else "false",
         }
+
+
+def _validate_features(features: list[str]) -> Causes:
+    for index, name in enumerate(features):
+        field, subject = f"status.declaredFeatures[{index}]", f'invalid feature name "{name}"'
+        if index and name == features[index - 1]:
+            yield checks.duplicate(field, name)
+        elif index and name < features[index - 1]:
+            yield checks.invalid(field, name, "list must be sorted alphabetically")
+        if len(name) > (most := names.DNS1123_SUBDOMAIN_LENGTH_MAX):
+            yield checks.invalid(field, name, f"{subject}: must be no more than {most} characters")
+        elif not re.fullmatch("[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*", name):
+            detail = (
+                "must start with an UpperCamelCase segment, with subsequent segments separated by"
+                " '/' (e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric"
+                " characters and slashes"
+            )
+            yield checks.invalid(field, name, f"{subject}: {detail}")
 
 
 def _validate_resources(node: Json) -> Causes:
