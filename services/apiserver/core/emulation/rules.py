@@ -49,7 +49,7 @@ def _zero_sleep(spec: Json, path: str) -> Causes:
 
 
 def _min_replicas(spec: Json, path: str) -> Causes:
-    return checks.at_least(f"{path}.minReplicas", spec.get("minReplicas"), 1)
+    yield from checks.at_least(f"{path}.minReplicas", spec.get("minReplicas"), 1)
 
 
 def _search_domains(config: Json, path: str) -> Causes:

@@ -6,7 +6,7 @@ Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/{registry,apis
 """
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from pybernetes.machinery import conditions, names, timestamps
 from pybernetes.machinery.resource import Json
@@ -63,7 +63,7 @@ class CustomResourceDefinitions(Strategy):
     allows_unqualified_finalizers = True
     bounds_names = True
     """The cost of CEL rules is estimated with the longest valid `metadata.name`."""
-    columns = (
+    columns: ClassVar[tuple[cols.Column, ...]] = (
         cols.NAME,
         cols.at("Scope", "spec.scope"),
         cols.computed("Versions", _served_versions, "Served versions."),
