@@ -14,6 +14,7 @@ import msgspec
 from pybernetes import transport
 from pybernetes.component.rpc.transports import Pair, chosen_pair
 from pybernetes.linux import IS_LINUX
+from pybernetes.machinery import release_table
 
 from . import programs
 
@@ -28,6 +29,7 @@ def load(names: Iterable[str]) -> None:
         programs.load(program)
         if program == "pybernetes-apiserver":
             importlib.import_module("pybernetes.schema.scheme").load()
+    release_table.load()
     importlib.import_module("encodings.idna")  # needed to resolve any host name
     for kind in msgspec.Struct.__subclasses__():
         if hasattr(kind, "resource"):

@@ -5,6 +5,7 @@ The differences between releases are in `releases.toml`.
 
 import re
 from collections.abc import Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.primitives.cached import cached_property
@@ -35,6 +36,15 @@ class Release:
     def git_version(self) -> str:
         """Such as `v1.31.0`."""
         return f"v{self.name}.0"
+
+    @property
+    def keeps_gated_fields(self) -> bool:
+        """Whether fields are stored although their gate is off. Differs: Kubernetes drops them.
+
+        Stored Deployments of 1.36 may have such fields, and a new ReplicaSet without them would
+        never equal its Deployment's template.
+        """
+        return self.minor == 36 and not self.switched
 
     @cached_property
     def missing(self) -> "tuple[Feature, ...]":
@@ -137,7 +147,13 @@ def parse(version: str = "", feature_gates: Sequence[str] = ()) -> Release:
         feature = _table().gates.get(gate)
         if feature is not None and enabled != feature.is_on(minor):
             switched.append((gate, enabled))
-    return Release(minor, tuple(switched))
+    return _shared(Release(minor, tuple(switched)))
+
+
+@cache
+def _shared(release: Release) -> Release:
+    """Return one instance for equal releases, which computes its properties once."""
+    return DEFAULT if release == DEFAULT else release
 
 
 def _table() -> "Table":

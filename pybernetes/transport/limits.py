@@ -24,7 +24,7 @@ class Limits:
     """The connection's flow-control window; it takes 256 unread streams to block the others."""
     header_bytes_max: int = 64 << 10
     """Size of one request's headers, counted as in RFC 9113."""
-    headers_max: int = 256
+    headers_max: int = 2048
     """Fields in one header block."""
     queued_bytes_max: int = 512 << 20
     """Response bytes queued for a peer that is not reading; beyond this, the connection is

@@ -107,7 +107,7 @@ def _certificates(settings: Settings) -> Iterator[Validating]:
     if not settings.policies.resources.release.disables("PodCertificateRequest"):
         from .signers import PodCertificateSigning
 
-        yield PodCertificateSigning(settings.authorizers, SystemClock())
+        yield PodCertificateSigning(settings.authorizers, SystemClock())  # as certificates have it
     yield from (CertificateApproval(settings.authorizers), CertificateSigning(settings.authorizers))
     if "ClusterTrustBundleAttest" in settings.enabled:
         from .signers import ClusterTrustBundleAttest

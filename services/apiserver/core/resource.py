@@ -118,8 +118,6 @@ class Strategy:
     name_rule = staticmethod(names.dns1123_subdomain)
     """Returns the validation errors of a name."""
     columns: ClassVar[tuple[Column, ...]] = (cols.NAME, cols.CREATED_AT)
-    sort_column: ClassVar[int | None] = None
-    """The index of the column that orders the rows of a table, if not the name."""
     field_paths: ClassVar[Mapping[str, str]] = MappingProxyType(
         {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace"}
     )
@@ -212,6 +210,9 @@ class Strategy:
     def row_conditions(self, obj: Json) -> list[Json]:
         """Return the conditions of the object's table row."""
         return []
+
+    def arrange(self, rows: list[Json]) -> None:
+        """Reorder or change, in place, the table rows of a list."""
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Return every field that a field selector may name, with the object's values."""

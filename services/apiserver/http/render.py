@@ -116,8 +116,7 @@ class Renderer:
         result = self._table([], list_result.metadata)
         async for chunk in self._pieces(list_result):
             result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
-        if (column := self._strategy.sort_column) is not None:
-            result["rows"].sort(key=lambda row: row["cells"][column])
+        self._strategy.arrange(result["rows"])
         if not result["rows"] and self._strategy.columns is Strategy.columns:
             result["rows"] = None  # as Kubernetes' default table has it
         return result

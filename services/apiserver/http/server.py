@@ -53,7 +53,7 @@ GZIP_BYTES_MIN = 128 << 10
 JOINED_BYTES_MAX = 256 << 10
 """A list up to this size is sent in a single write."""
 
-LIMITS = HttpLimits(body_bytes_max=BODY_BYTES_MAX)
+LIMITS = HttpLimits(body_bytes_max=BODY_BYTES_MAX, headers_max=2048)  # one for each group of a user
 
 log = get_logger("http")
 

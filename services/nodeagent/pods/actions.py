@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
-from pybernetes.machinery.releases import Release
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
@@ -86,14 +85,9 @@ class PodActions:
     simulator: "Simulator | None" = None
     """Set for the fake runtime."""
 
-    @property
-    def release(self) -> Release:
-        """The emulated release, which `config` would parse again."""
-        return self.prober.release
-
     def supported(self, pod: Pod) -> Pod:
         """Return a pod without the settings that the release ignores."""
-        return as_supported(pod, self.release)
+        return as_supported(pod, self.config.release)
 
     async def observe(self, pod: Pod) -> Observed:
         """Return a pod's state."""
@@ -184,7 +178,7 @@ class PodActions:
         try:
             await self._start_container(pod, step, references, ip)
         except StartError as error:
-            if error.reason == PULL_FAILED and not self.release.disables("1.37"):
+            if error.reason == PULL_FAILED and not self.config.release.disables("1.37"):
                 self._warn_of_pull_secrets(pod, references)
             raise
 
@@ -288,7 +282,7 @@ class PodActions:
 
     def _pull_secrets(self, pod: Pod, references: env.References) -> list[dict[str, bytes]]:
         """Return the data of the pod's imagePullSecrets."""
-        if self.release.disables("1.37"):  # later releases warn only after a failed pull
+        if self.config.release.disables("1.37"):  # later releases warn only after a failed pull
             self._warn_of_pull_secrets(pod, references)
         names = [each.name for each in pod.spec.image_pull_secrets]
         return [env.secret_data(references, name, optional=True) for name in names]

@@ -335,7 +335,7 @@ class PodWorker:
             ending=self._pod_failure,
             shortage=self.shortage(self._pod),
             started_with=dict(self._started_with),
-            release=self._actions.release,
+            release=self._actions.config.release,
         )
         if self._actions.simulator is not None:
             inputs, self._outlook = await self._actions.simulator.steer(inputs)

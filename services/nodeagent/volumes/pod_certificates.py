@@ -79,8 +79,9 @@ class PodCertificates:
     def _changed(
         self, old: PodCertificateRequest | None, new: PodCertificateRequest | None
     ) -> None:
-        if (request := new or old) and (new is None or new.status.conditions):
-            self._on_change(request.spec.pod_uid)
+        """A deleted request waits for the pod's next sync, in case its successor is deleted too."""
+        if new is not None and new.status.conditions:
+            self._on_change(new.spec.pod_uid)
 
     def _observe(self, pod: Pod, state: State) -> State:
         request = self._cache.get(

@@ -76,6 +76,21 @@ def test_resource_slices_are_selected_by_pool(both):
     assert [each["spec"]["nodeName"] for each in latest.body["items"]] == ["node-102"]
 
 
+def test_a_later_rule_for_templates_hides_no_error_of_a_custom_resource(both):
+    crds = KINDS["apiextensions.k8s.io/v1/customresourcedefinitions"]
+    crd, text = crds.make(101, "a"), {"type": "string"}
+    image = {"type": "object", "required": ["reference"], "properties": {"reference": text}}
+    spec = {"type": "object", "properties": {"image": image}}
+    schema = {"type": "object", "properties": {"spec": spec}}
+    crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = schema
+    both[0].post(crds.all_namespaces, crd)
+    version, names = f"{crd['spec']['group']}/v1", crd["spec"]["names"]
+    obj = {"apiVersion": version, "kind": names["kind"], "metadata": {"name": "a"}}
+    path = f"/apis/{version}/namespaces/default/{names['plural']}"
+    response = both[0].request("POST", path, obj | {"spec": {"image": {}}})
+    assert "spec.image.reference: Required value" in response.body["message"]
+
+
 def test_crd_columns(both):
     crds = KINDS["apiextensions.k8s.io/v1/customresourcedefinitions"]
     rows = []
@@ -95,6 +110,19 @@ def test_crd_columns(both):
         "ShortNames": "",
         "Established": True,
     }
+
+
+def test_only_the_effective_default_storage_class_is_marked(both):
+    classes, marked = KINDS["storage.k8s.io/v1/storageclasses"], []
+    annotations = {"storageclass.kubernetes.io/is-default-class": "true"}
+    for each in both:
+        for number in (102, 101):  # the newer one is also the first by name, which breaks a tie
+            obj = classes.make(number, "a", test="default")
+            obj["metadata"]["annotations"] = annotations
+            each.post(classes.all_namespaces, obj)
+        table = each.get(f"{classes.all_namespaces}?labelSelector=test", accept=TABLE)
+        marked.append([row["cells"][0] for row in table["rows"]])
+    assert marked == [["a-101 (default)", "a-102 (default)"], ["a-101 (default)", "a-102"]]
 
 
 @pytest.mark.parametrize(

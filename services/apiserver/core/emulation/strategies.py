@@ -9,7 +9,7 @@ from pybernetes.schema.scheme import ResourceType
 
 from .. import trees
 from ..resource import Context, Strategy
-from ..resources import apiextensions, pods, resourceslices
+from ..resources import apiextensions, pods, resourceslices, storageclasses
 from ..resources.requirements import pod_resources
 
 
@@ -26,7 +26,7 @@ class _Pods(pods.Pods):
         if "resources" in (spec := obj["spec"]):
             spec["resources"] = pod_resources(spec)
 
-    def default_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
+    def prepare_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
         """Undo the defaults, so that a pod that was stored without them equals itself."""
         is_same = "resources" in before and spec.get("resources") == pod_resources(before)
         if is_same and not ctx.subresource:
@@ -37,6 +37,11 @@ class _ResourceSlices(resourceslices.ResourceSlices):
     field_paths: ClassVar[Mapping[str, str]] = trees.without(
         resourceslices.ResourceSlices.field_paths, "spec.pool.name"
     )
+
+
+class _StorageClasses(storageclasses.StorageClasses):
+    def arrange(self, rows: list[Json]) -> None:
+        """Leave every default class marked."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -50,5 +55,6 @@ STRATEGIES: Final[Mapping[str, Strategy]] = {
     "apiextensions.k8s.io/customresourcedefinitions": _Crds(),
     "pods": _Pods(),
     "resource.k8s.io/resourceslices": _ResourceSlices(),
+    "storage.k8s.io/storageclasses": _StorageClasses(),
 }
 """Each strategy, by its resource."""

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from pybernetes.machinery.causes import Cause
-from pybernetes.machinery.releases import DEFAULT, Release
+from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.normalise import SCHEMA_OR
 from pybernetes.schema.scheme import ResourceType
@@ -89,9 +89,7 @@ class Emulation:
     def __init__(self, release: Release) -> None:
         self.release = release
         self._edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
-        # Differs: the default release drops nothing. Its stored Deployments may have gated fields,
-        # and a new ReplicaSet without them would never equal its Deployment's template.
-        for feature in () if release == DEFAULT else release.missing:
+        for feature in () if release.keeps_gated_fields else release.missing:
             lists = feature.lists
             if feature.is_gate and not feature.state(release.minor):
                 continue  # its fields are unknown or invalid, not dropped
@@ -132,19 +130,21 @@ class Emulation:
 
         `part` is the subresource.
         """
-        plural = served.resource.plural
+        is_custom = served.type.handling is not None
+        plural = "customresource" if is_custom else served.resource.plural
         revised = [
             cause
             for cause in causes
             if not any(
                 pattern.match(f"{plural} {cause.field}: {cause.message}")
                 for pattern in self._later_errors
+                if not is_custom or pattern.pattern.startswith(plural)
             )
         ]
         if part != "status" and (broken := list(self._broken(served, new))):
             tolerated = {rule for rule, _ in self._broken(served, old)}
             revised += (cause for rule, cause in broken if rule not in tolerated)
-        if old is not None and served.type.handling is None:
+        if old is not None and not is_custom:
             for resource, update_rule in self._update_rules:
                 is_checked = resource == f"{plural}/{part}".rstrip("/")
                 if is_checked and new.get("spec") != old.get("spec"):

@@ -58,7 +58,6 @@ class _Configuration(Strategy):
 class FlowSchemas(_Configuration):
     """flowcontrol.apiserver.k8s.io/v1 FlowSchema."""
 
-    sort_column = 2
     columns = (
         cols.NAME,
         cols.at("PriorityLevel", "spec.priorityLevelConfiguration.name", cols.NONE),
@@ -73,6 +72,10 @@ class FlowSchemas(_Configuration):
             "MissingPL", lambda obj: _dangling(obj), "Whether the priority level is missing."
         ),
     )
+
+    def arrange(self, rows: list[Json]) -> None:
+        """Order the rows by matchingPrecedence."""
+        rows.sort(key=lambda row: row["cells"][2])
 
     def validate(self, obj: Json) -> Causes:
         """Validate the precedence, distinguisher, priority level reference and rules."""

@@ -19,8 +19,6 @@ from ..rules import certificate_rules, checks, condition_rules, issued_certifica
 from ..rules.checks import Causes
 from ..rules.issued_certificates import LIFETIME_S_MIN, STUB
 
-LIFETIME_S_MAX: Final = 91 * 24 * 3600
-KUBERNETES_LIFETIME_S_MAX: Final = 24 * 3600
 """The limit for the signers of kubernetes.io."""
 UID_BYTES_MAX: Final = 128
 STUB_BYTES_MAX: Final = 10 * 1024
@@ -73,8 +71,7 @@ class PodCertificateRequests(Strategy):
             if not trees.text(obj, uid):
                 yield checks.invalid(uid, "", "must not be empty")
             yield from checks.at_most_bytes(uid, trees.text(obj, uid), UID_BYTES_MAX)
-        field, is_built_in = "spec.maxExpirationSeconds", certificate_rules.is_kubernetes_signer
-        limit_s = KUBERNETES_LIFETIME_S_MAX if is_built_in(signer) else LIFETIME_S_MAX
+        field, limit_s = "spec.maxExpirationSeconds", certificate_rules.lifetime_s_max(signer)
         if not LIFETIME_S_MIN <= (lifetime_s := trees.count(obj, field)) <= limit_s:
             detail = f"must be in the range [{LIFETIME_S_MIN}, {limit_s}]"
             yield checks.invalid(field, lifetime_s, detail)

@@ -98,14 +98,14 @@ class Pods(Strategy):
         elif status := new.get("status"):
             _sync_ips(status)
 
-    def default_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
+    def prepare_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
         """Default the pod-level resources of a new or resized pod, after mutating admission.
 
         `before` is the stored spec, whose resources an update keeps if it has none.
         """
         if "resources" not in spec:
             keep(spec, before, "resources")
-        if "resources" in spec and (not before or ctx.subresource == "resize"):
+        elif not before or (ctx.subresource and spec["resources"] != before.get("resources")):
             spec["resources"] = pod_resources(spec, derives_limits=True)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
@@ -113,7 +113,7 @@ class Pods(Strategy):
         trees.ensure(obj, "metadata")["generation"] = 1
         spec = trees.ensure(obj, "spec")
         _drop_gated_sources(spec, {}, ctx.release)
-        self.default_pod_level(spec, {}, ctx)
+        self.prepare_pod_level(spec, {}, ctx)
         # As in Kubernetes, a class that the client sends is kept.
         qos = trees.text(obj, "status.qosClass") or qos_class(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos}
@@ -130,14 +130,14 @@ class Pods(Strategy):
         """Reset the fields that this endpoint may not change, and reapply admission's defaults."""
         if ctx.subresource == "resize":
             keep_all_but_resources(new, old, ctx.release)
-            self.default_pod_level(new["spec"], trees.members(old, "spec"), ctx)
+            self.prepare_pod_level(new["spec"], trees.members(old, "spec"), ctx)
             _check_pod_level_resize(new, ctx.release)
         elif ctx.subresource == "ephemeralcontainers":
             keep_all_but_ephemeral(new, old)
         elif not ctx.subresource:
             spec, before = trees.ensure(new, "spec"), trees.members(old, "spec")
             _keep_priority(spec, before)
-            self.default_pod_level(spec, before, ctx)
+            self.prepare_pod_level(spec, before, ctx)
             _drop_gated_sources(spec, before, ctx.release)
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource == "status":
@@ -288,8 +288,12 @@ def _check_pod_level_resize(pod: Json, release: Release) -> None:
 
 
 def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
-    """Drop gated volume sources, unless the stored spec has some. Other releases use the table."""
-    if release == DEFAULT and (gated := _gated_sources(spec)) and not _gated_sources(before):
+    """Drop gated volume sources, unless the stored spec has some, where the table does not."""
+    if (
+        release.keeps_gated_fields
+        and (gated := _gated_sources(spec))
+        and not _gated_sources(before)
+    ):
         for source, key in gated:
             del source[key]
 

@@ -24,6 +24,7 @@ _DEFAULT_CLASS: Final = (
     well_known.DEFAULT_STORAGE_CLASS,
     well_known.BETA_DEFAULT_STORAGE_CLASS,
 )
+_MARK: Final = " (default)"
 _RECLAIM_POLICIES: Final = ("Delete", "Retain")
 
 
@@ -39,7 +40,7 @@ class StorageClasses(Strategy):
     columns = (
         Column(
             "Name",
-            lambda obj, now: trees.name_of(obj) + (" (default)" if _is_default(obj) else ""),
+            lambda obj, now: trees.name_of(obj) + (_MARK if _is_default(obj) else ""),
             format="name",
             description="Name, and whether this is the default StorageClass.",
         ),
@@ -49,6 +50,15 @@ class StorageClasses(Strategy):
         cols.at("AllowVolumeExpansion", "allowVolumeExpansion", False),
         cols.AGE,
     )
+
+    def arrange(self, rows: list[Json]) -> None:
+        """Of several default classes, mark only the one that PVCs get: the newest."""
+        marked = [row for row in rows if row["cells"][0].endswith(_MARK)]
+        marked.sort(
+            key=lambda it: trees.text(it, "object.metadata.creationTimestamp"), reverse=True
+        )
+        for row in marked[1:]:
+            row["cells"][0] = row["cells"][0].removesuffix(_MARK)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the provisioner, parameters, policies and allowedTopologies."""

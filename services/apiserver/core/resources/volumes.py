@@ -15,7 +15,7 @@ from .. import trees
 from ..rules import checks
 from ..rules.certificate_rules import (
     bundle_name,
-    is_kubernetes_signer,
+    lifetime_s_max,
     signer_name,
     user_annotations,
 )
@@ -23,7 +23,6 @@ from ..rules.checks import Causes
 from . import account_volumes
 from . import volume_sources as sources
 from .environment import validate_field_reference, validate_resource_reference
-from .pod_certificates import KUBERNETES_LIFETIME_S_MAX, LIFETIME_S_MAX
 from .volumeclaims import validate_claim_spec
 
 KINDS: Final = (
@@ -88,8 +87,9 @@ def _validate_references(volume: Json, field: str) -> Causes:
             yield from signer_name(f"{at}.signerName", signer)
             annotations = trees.members(part, "userAnnotations")
             yield from user_annotations(f"{at}.userAnnotations", annotations)
-            most = KUBERNETES_LIFETIME_S_MAX if is_kubernetes_signer(signer) else LIFETIME_S_MAX
-            if (seconds := trees.count(part, "maxExpirationSeconds")) > most:
+            if (seconds := trees.count(part, "maxExpirationSeconds")) > (
+                most := lifetime_s_max(signer)
+            ):
                 text = f"if provided, maxExpirationSeconds must be <= {most}"
                 yield checks.invalid(f"{at}.maxExpirationSeconds", seconds, text)
 

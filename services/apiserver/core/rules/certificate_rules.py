@@ -88,9 +88,10 @@ def signer_name(field: str, name: str) -> Causes:
     yield from checks.at_most_bytes(field, name, SIGNER_BYTES_MAX)
 
 
-def is_kubernetes_signer(name: str) -> bool:
-    """Return whether a signer's domain is kubernetes.io or a subdomain of it."""
-    return f".{name.partition('/')[0]}".endswith(".kubernetes.io")
+def lifetime_s_max(signer: str) -> int:
+    """Return the longest lifetime of a pod certificate; less for a signer of kubernetes.io."""
+    is_built_in = f".{signer.partition('/')[0]}".endswith(".kubernetes.io")
+    return (1 if is_built_in else 91) * 24 * 3600
 
 
 def bundle_name(signer: str) -> checks.NameRule:

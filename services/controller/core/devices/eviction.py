@@ -21,6 +21,7 @@ from pybernetes.api.resource_v1 import (
 from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import device_claims
+from pybernetes.rules.device_taints import DeviceId
 
 from .. import pods
 from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
@@ -28,9 +29,7 @@ from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
 REASON = "DeviceTaintManagerEviction"
 _DELETION = "DeletionByDeviceTaintManager"
 
-Device: TypeAlias = tuple[str, str, str]
-"""A device's identity: driver, pool and device name."""
-Taints: TypeAlias = Mapping[Device, tuple[DeviceTaint, ...]]
+Taints: TypeAlias = Mapping[DeviceId, tuple[DeviceTaint, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +77,7 @@ def deadline(observed: Observed) -> datetime | None:
 
 def no_execute_taints(
     resource_slice: ResourceSlice | None,
-) -> dict[Device, tuple[DeviceTaint, ...]]:
+) -> dict[DeviceId, tuple[DeviceTaint, ...]]:
     """Return the NoExecute taints of a ResourceSlice, by device."""
     taints = {}
     if resource_slice is not None:
@@ -90,7 +89,7 @@ def no_execute_taints(
     return taints
 
 
-def devices_of(claim: ResourceClaim | None) -> Iterator[Device]:
+def devices_of(claim: ResourceClaim | None) -> Iterator[DeviceId]:
     """Yield the devices allocated to a ResourceClaim."""
     if claim is not None and claim.status.allocation is not None:
         for result in claim.status.allocation.devices.results:

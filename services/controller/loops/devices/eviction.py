@@ -6,10 +6,11 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import DeviceTaint, ResourceClaim, ResourceSlice
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
+from pybernetes.rules.device_taints import DeviceId
 
 from ...config import Config
 from ...core.devices import eviction
-from ...core.devices.eviction import Device, consumers_of, devices_of, no_execute_taints
+from ...core.devices.eviction import consumers_of, devices_of, no_execute_taints
 from ..parts import ControllerContext, Loop, Together
 
 
@@ -30,7 +31,7 @@ def device_taint_evictions(context: ControllerContext, config: Config) -> Loop:
 
         rules = TaintRules(context, lambda key: controller.queue.add(key))
 
-    def taints_of(device: Device) -> tuple[DeviceTaint, ...]:
+    def taints_of(device: DeviceId) -> tuple[DeviceTaint, ...]:
         return (*_taints_of(slices, device), *(rules.taints_of(device) if rules else ()))
 
     async def observe(key: Key) -> eviction.Observed | None:
@@ -82,7 +83,7 @@ def device_taint_evictions(context: ControllerContext, config: Config) -> Loop:
     return Together(controller, rules.controller) if rules else controller
 
 
-def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceTaint, ...]:
+def _taints_of(slices: Informer[ResourceSlice], device: DeviceId) -> tuple[DeviceTaint, ...]:
     """Return a device's NoExecute taints in the newest generation of its pool."""
     for resource_slice in slices.by_index("tainted device", "/".join(device)):
         others = slices.by_index("pool", _pool(resource_slice))
@@ -93,7 +94,7 @@ def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceT
 
 def _affected(
     slices: Informer[ResourceSlice], old: ResourceSlice | None, new: ResourceSlice | None
-) -> Iterable[Device]:
+) -> Iterable[DeviceId]:
     """Return a change's tainted devices; a new pool generation also affects the other slices."""
     affected = {**no_execute_taints(old), **no_execute_taints(new)}
     if old is None or new is None or old.spec.pool != new.spec.pool:
@@ -103,7 +104,7 @@ def _affected(
     return affected
 
 
-def _users_of(claims: Informer[ResourceClaim], devices: Iterable[Device]) -> Iterator[Key]:
+def _users_of(claims: Informer[ResourceClaim], devices: Iterable[DeviceId]) -> Iterator[Key]:
     """Yield the pods that use any of the devices."""
     for device in devices:
         for claim in claims.by_index("device", "/".join(device)):

@@ -8,9 +8,10 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import DeviceTaint, DeviceTaintRule, ResourceClaim, ResourceSlice
 from pybernetes.client.kinds import Key
 from pybernetes.rules import device_taints
+from pybernetes.rules.device_taints import DeviceId
 
 from ...core.devices import taint_rules
-from ...core.devices.eviction import Device, consumers_of, devices_of, is_marked
+from ...core.devices.eviction import consumers_of, devices_of, is_marked
 from ..parts import ControllerContext
 
 
@@ -42,11 +43,11 @@ class TaintRules:
         self._claims.add_handler(self._enqueue_rules_of)
         self._pods.add_handler(self._pod_changed)
 
-    def taints_of(self, device: Device) -> Iterator[DeviceTaint]:
+    def taints_of(self, device: DeviceId) -> Iterator[DeviceTaint]:
         """Yield the NoExecute taints that rules add to a device."""
         return (rule.spec.taint for rule in self._evicting(device))
 
-    def _evicting(self, device: Device) -> Iterator[DeviceTaintRule]:
+    def _evicting(self, device: DeviceId) -> Iterator[DeviceTaintRule]:
         rules = (rule for key in _keys(device) for rule in self.rules.by_index("selector", key))
         return (rule for rule in rules if rule.spec.taint.effect == "NoExecute")
 
@@ -119,6 +120,6 @@ def _selector_key(rule: DeviceTaintRule) -> str:
     return "" if selector is None else repr((selector.driver, selector.pool, selector.device))
 
 
-def _keys(device: Device) -> Iterator[str]:
+def _keys(device: DeviceId) -> Iterator[str]:
     """Yield the keys of all selectors that match a device."""
     return map(repr, product(*((name, None) for name in device)))

@@ -19,7 +19,7 @@ from pybernetes.primitives.backoff import delay_s
 from pybernetes.tasks import TaskGroup
 
 from ...caches import Metadata, metadata_type
-from ...core.storage.migration import Rewritten
+from ...core.storage.migration import VERBS, Rewritten
 from ...discovery import GroupResource
 from ..parts import ControllerContext
 
@@ -74,7 +74,7 @@ class Rewriter:
     async def _attempt(self) -> str:
         """Return why the objects cannot be rewritten, or "" once they are. Raises ApiError."""
         discovered = (await self._context.discovery.all()).get(self._key)
-        if discovered is None:
+        if discovered is None or not set(VERBS).issubset(discovered.verbs):
             return "unable to obtain GVR from discovery"
         if self.state.total is None:
             sizes = [len(page) async for page in self._pages(discovered.resource)]

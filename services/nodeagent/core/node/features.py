@@ -14,15 +14,13 @@ def declared(release: Release, *, streams: bool = True) -> tuple[str, ...] | Non
     """
     if release.disables(GATE):
         return None
-    gates = {
-        "ExtendWebSocketsToKubelet": ["1.36"],
+    required = {
+        **({"ExtendWebSocketsToKubelet": ["1.36"]} if streams else {}),
         POD_RESIZE: [POD_RESIZE, "PodLevelResources"],
         INIT_RESIZE: [INIT_RESIZE],
         RESTART_ALL: [RESTART_ALL, "ContainerRestartRules"],
     }
-    if not streams:
-        del gates["ExtendWebSocketsToKubelet"]
-    return tuple(name for name, needs in gates.items() if not any(map(release.disables, needs)))
+    return tuple(name for name, needs in required.items() if not any(map(release.disables, needs)))
 
 
 def as_supported(pod: Pod, release: Release) -> Pod:

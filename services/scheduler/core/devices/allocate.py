@@ -10,6 +10,7 @@ from itertools import chain
 
 from pybernetes.machinery.releases import Release
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.device_taints import DeviceId
 
 from ..framework import NodeInfo, PluginError
 from . import capacity
@@ -17,7 +18,7 @@ from .chosen import AllocatedDevice, Chosen
 from .pools import Pools
 from .requests import ClassRequest, PendingClaim
 from .slices import Candidate, Part, SelectorError
-from .usage import DeviceId, Usage
+from .usage import Usage
 
 RESULTS_MAX = 32
 """Maximum devices per ResourceClaim."""

@@ -9,13 +9,14 @@ import msgspec
 from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import device_claims
+from pybernetes.rules.device_taints import DeviceId
 
 from . import capacity
 from .constraints import Constraint
 from .pools import Counters, Pool, consumed
 from .requests import ClassRequest, PendingClaim
 from .slices import Candidate
-from .usage import DeviceId, PoolId, Usage
+from .usage import PoolId, Usage
 
 BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 """Device taints with these effects exclude requests that do not tolerate them."""

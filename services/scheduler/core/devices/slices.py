@@ -8,12 +8,12 @@ from pybernetes.api.core_v1 import NodeSelector
 from pybernetes.api.resource_v1 import Device, DeviceTaintRule, ResourceSlice, ResourceSliceSpec
 from pybernetes.machinery.releases import Release
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.rules.device_taints import taints_of
+from pybernetes.rules.device_taints import DeviceId, taints_of
 
 from ..framework import NodeInfo
 from ..selectors import matches
 from .requests import Selectors
-from .usage import DeviceId, Usage
+from .usage import Usage
 
 SELECTORS_MAX = 64
 """Maximum number of selector sets whose results a slice caches."""

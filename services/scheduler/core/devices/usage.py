@@ -6,9 +6,8 @@ from typing import Any
 
 from pybernetes.api.resource_v1 import AllocationResult, DeviceRequestAllocationResult
 from pybernetes.machinery import quantity
+from pybernetes.rules.device_taints import DeviceId
 
-DeviceId = tuple[str, str, str]
-"""A device's identity: (driver, pool, name)."""
 PoolId = tuple[str, str]
 
 

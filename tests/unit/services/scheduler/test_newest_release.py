@@ -1,4 +1,4 @@
-"""The scheduler's behaviour that is new in Kubernetes 1.36 and 1.37, on a fake API server."""
+"""The scheduler's behaviour that is new in Kubernetes 1.37, on a fake API server."""
 
 import random
 
@@ -45,7 +45,7 @@ async def bound(fake):
 
 async def test_pod_waits_until_a_node_declares_its_feature(fake):
     fake.put(Pod, pod_tree("web", containers=RESTARTING))
-    async with scheduling(fake):
+    async with scheduling(fake, release=NEWEST):
         assert "1 node(s) didn't match Pod's required features." in await failure(fake)
         tree = node_tree("n", cpu="1")
         tree["status"]["declaredFeatures"] = [RESTART_ALL]
@@ -55,7 +55,8 @@ async def test_pod_waits_until_a_node_declares_its_feature(fake):
 
 def test_cached_rejection_for_a_feature_does_not_apply_to_other_pods():
     cache = volumes.cluster()
-    columns, profile = Columns(cache), profile_of(cache, settings_of(FILE)[0].profiles[0])
+    columns = Columns(cache)
+    profile = profile_of(cache, settings_of(FILE)[0].profiles[0], release=NEWEST)
     results = [
         columns.decide(PodInfo.of(pod(containers=x)), profile, Nominations(cache), random.Random(1))
         for x in (RESTARTING, [{"name": "main"}])

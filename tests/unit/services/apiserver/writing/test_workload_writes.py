@@ -181,10 +181,12 @@ def test_1_37_keeps_pod_level_resources_that_an_update_omits(subresource):
     assert writes.update(pod, subresource, spec=spec)["spec"] == pod["spec"]
 
 
-def test_1_37_does_not_change_a_pod_of_1_36():
-    spec = {"containers": [sized("a", cpu="1")], "resources": {"requests": {"cpu": "1"}}}
+@pytest.mark.parametrize("subresource", ["", "resize"])
+def test_1_37_does_not_change_a_pod_of_1_36(subresource):
+    size = {"cpu": "1", "memory": "1Gi"}
+    spec = {"containers": [sized("a", **size)], "resources": {"requests": size}}
     pod = Writes("Pod").create(spec)
-    assert Writes("Pod", 37).update(pod)["spec"] == pod["spec"]
+    assert Writes("Pod", 37).update(pod, subresource)["spec"] == pod["spec"]
 
 
 def test_1_34_refuses_any_resize_of_a_pod_with_pod_level_resources():

@@ -127,12 +127,16 @@ async def test_refusal_is_permanent(bench, verdict):
     assert (await bench.pending(), await bench.events()) == ([], [(verdict, 1)])
 
 
-async def test_deleted_request_is_replaced(bench):
+async def test_deleted_request_is_replaced_at_the_next_sync(bench):
     await bench.sync()
     (first,) = await bench.pending()
     await bench.informers.wait_synced()
+    deleted = asyncio.Event()
+    cache = bench.informers.of(PodCertificateRequest, field_selector="spec.nodeName=n")
+    cache.add_handler(lambda old, new: new is None and deleted.set())
     await bench.client.delete(PodCertificateRequest, first.metadata.name, "default")
-    await bench.changed.wait()
+    await deleted.wait()
+    assert not bench.changed.is_set()
     await bench.sync()
     (second,) = await bench.pending()
     assert second.spec.stub_pkcs10_request != first.spec.stub_pkcs10_request

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.machinery.releases import DEFAULT, NEWEST, Release, parse
+from pybernetes.machinery.releases import DEFAULT, NEWEST, parse
 from pybernetes.rules.declared_features import INIT_RESIZE, POD_RESIZE, RESTART_ALL
 from pybernetes.services.nodeagent.core.node import report
 from pybernetes.services.nodeagent.core.node.features import as_supported, declared
@@ -22,11 +22,12 @@ RESTARTING = pod(containers=[{"name": "main", **RULES}])
 def test_node_declares_the_features_whose_gates_are_on():
     assert declared(NEWEST) == ("ExtendWebSocketsToKubelet", POD_RESIZE, INIT_RESIZE, RESTART_ALL)
     assert declared(NO_RULES, streams=False) == (POD_RESIZE, INIT_RESIZE)
-    assert declared(Release(35)) is None
+    assert declared(DEFAULT) is None
 
 
 def test_autoscaler_template_declares_features():
-    assert RESTART_ALL in nodes.requested(Group(name="a"), 1)["status"]["declaredFeatures"]
+    template = nodes.requested(Group(name="a"), 1, release=NEWEST)
+    assert RESTART_ALL in template["status"]["declaredFeatures"]
 
 
 def test_pod_that_requires_an_undeclared_feature_is_rejected():
