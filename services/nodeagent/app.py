@@ -173,11 +173,11 @@ def _follow_dependencies(
     """Have everything that a pod waits for call `on_change` with its UID."""
     sources.on_change = actions.volumes.on_change = actions.devices.on_change = on_change
     config, references = actions.config, actions.references
-    if not actions.config.release.disables("ClusterTrustBundleProjection"):
+    if not config.release.disables("ClusterTrustBundleProjection"):
         from .volumes.trust_bundles import TrustBundles
 
         references.trust_bundles = TrustBundles(informers, on_change)
-    if not actions.config.release.disables("PodCertificateRequest"):
+    if not config.release.disables("PodCertificateRequest"):
         from .volumes.pod_certificates import PodCertificates
 
         references.certificates = PodCertificates(

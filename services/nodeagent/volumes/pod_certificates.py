@@ -37,7 +37,7 @@ class PodCertificates:
         node_name: str,
         on_change: Callable[[str], None],
     ) -> None:
-        """`on_change` is called with the UID of a pod whose request is answered or deleted."""
+        """`on_change` is called with the UID of a pod whose request is answered."""
         self._client = client
         self._informers = informers
         self._recorder = recorder

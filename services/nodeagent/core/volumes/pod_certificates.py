@@ -1,7 +1,7 @@
 """The state of a `podCertificate` projection: its certificate, and the request for the next. Pure.
 
 Source: kubelet, pkg/kubelet/podcertificate. Differs: a refresh has no jitter, and a deleted request
-is replaced at once, not after 10 to 15 minutes.
+is replaced at the pod's next sync, not after 10 to 15 minutes.
 """
 
 import base64
