@@ -483,7 +483,7 @@ def _next_version(saved: ClusterSpec | None, desired: ClusterSpec) -> str:
         if saved and release.minor < releases.minor_of(saved.kubernetes_version):
             raise ValueError(
                 f"this cluster runs Kubernetes {saved.kubernetes_version} and cannot be downgraded;"
-                " create another with --name, or delete it with `pybernetes down --purge`"
+                " create an empty cluster with another --name"
             )
     except ValueError as error:
         raise ClusterError(f"--kubernetes-version: Invalid value: {version!r}: {error}") from error

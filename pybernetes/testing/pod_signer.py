@@ -95,6 +95,7 @@ class Signer:
 
     async def run(self, client: ObjectsClient) -> None:
         """Publish the CA, then answer requests until cancelled. Raises ApiError at the start."""
+        await client.list(PodCertificateRequest, "default")  # NotFound if they are not served
         await client.create(ClusterTrustBundle, self.bundle())
         queue: WorkQueue[tuple[str, str]] = WorkQueue()
         async with TaskGroup() as tasks:
@@ -181,8 +182,12 @@ async def main() -> None:
     try:
         async with connect(field_manager="pod-signer") as client:
             await signer.run(client)
+    except NotFound as error:
+        raise SystemExit(
+            "the cluster needs --kubernetes-version 1.37, with its gates on"
+        ) from error
     except (ApiError, KubeconfigError) as error:
-        raise SystemExit(f"cannot publish the ClusterTrustBundle: {error}") from error
+        raise SystemExit(f"cannot start signing: {error}") from error
 
 
 if __name__ == "__main__":

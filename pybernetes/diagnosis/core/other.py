@@ -60,13 +60,17 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
             yield waiting(ref, f"{ref.title} is still running.", [*messages, *evidence], step)
         else:
             yield Cause(reason, summary, (ref,), [*messages, *evidence], step)
+    for each in _conditions(obj, ("Failed",)):
+        if each.get("status") == "True":
+            reason, messages = str(each.get("reason") or "Failed"), [str(each.get("message", ""))]
+            yield Cause(reason, f"{ref.title} has failed.", (ref,), [*filter(None, messages)], step)
     if events and not conditions:
         summary = f"{ref.title} has recent Warning events."
         yield Cause(events[0].reason, summary, (ref,), evidence, step, WARNING)
 
 
-def _conditions(obj: Json) -> list[Json]:
-    """Return the conditions that are True when healthy.
+def _conditions(obj: Json, types: tuple[str, ...] = _GOOD_CONDITIONS) -> list[Json]:
+    """Return some conditions; by default those that are True when healthy.
 
     A custom resource's status can have any shape.
     """
@@ -74,11 +78,7 @@ def _conditions(obj: Json) -> list[Json]:
     conditions = status.get("conditions") if isinstance(status, dict) else None
     if not isinstance(conditions, list):
         return []
-    return [
-        each
-        for each in conditions
-        if isinstance(each, dict) and each.get("type") in _GOOD_CONDITIONS
-    ]
+    return [each for each in conditions if isinstance(each, dict) and each.get("type") in types]
 
 
 def sync_errors(inquiry: Inquiry) -> Iterator[Cause]:

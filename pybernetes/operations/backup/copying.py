@@ -55,7 +55,7 @@ def create(
 ) -> tuple[list[relocation.Name], list[socket.socket]]:
     """Write the data directory of a copy, or else leave none. Raises ClusterError, OSError.
 
-    `overrides` are the ClusterSpec fields that flags set. Returns the pods that were Ready, and the
+    `overrides` are the ClusterSpec fields that flags set. Returns the pods to wait for, and the
     sockets that reserve the copy's networks and ports.
     """
     _require_unused(directory)

@@ -153,10 +153,11 @@ def _title(record: KeyValue) -> str:
 
 
 def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
-    """Record in place that no pod of the machine runs; return the pods that were Ready.
+    """Record in place that no pod of the machine runs; return those to wait for.
 
     Clients would otherwise see an old Ready condition, and operators would wait for their own
-    former leader Leases to expire.
+    former leader Leases to expire. The pods to wait for were Ready and need no signer, which may
+    run outside the cluster.
     """
     nodes = set(map(spec.node_name, spec.node_numbers if spec.runtime != "fake" else ()))
     ready, holders = [], set()
@@ -166,7 +167,7 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
             for each in pod.get("status", {}).get("conditions", ()):
                 if each["type"] in ("Ready", "ContainersReady") and each["status"] == "True":
                     each["status"] = "False"
-                    if each["type"] == "Ready":
+                    if each["type"] == "Ready" and not _needs_signer(pod):
                         ready.append(name_of(pod))
             record.value = orjson.dumps(pod)
     for record, lease in objects(keys, LEASES):
@@ -176,6 +177,11 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
             lease["spec"]["holderIdentity"] = ""
             record.value = orjson.dumps(lease)
     return ready
+
+
+def _needs_signer(pod: Json) -> bool:
+    projections = (each.get("projected", {}) for each in pod["spec"].get("volumes", ()))
+    return any("podCertificate" in it for each in projections for it in each.get("sources") or ())
 
 
 def name_of(tree: Json) -> Name:

@@ -65,7 +65,10 @@ def run_script(script: str, env: dict[str, str]) -> str:
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize(("name", "value"), [("config", "kind.yaml"), ("install_only", "true")])
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("config", "kind.yaml"), ("install_only", "true"), ("kubernetes_version", "1.37")],
+)
 def test_an_input_without_effect_on_a_copy_is_refused(
     name: str, value: str, tmp_path: Path
 ) -> None:
@@ -101,10 +104,11 @@ def test_the_steps_install_the_package_create_a_cluster_and_then_a_copy(
     env |= {"PIP_NO_BUILD_ISOLATION": "0", "PIP_NO_COMPILE": "0"}
     try:
         for step in STEPS:
-            run_step(step, inputs, env)
+            run_step(step, inputs | {"kubernetes_version": "latest"}, env)
             env["PATH"] = f"{files['GITHUB_PATH'].read_text().strip()}:{env['PATH']}"
         env |= dict(line.split("=", 1) for line in files["GITHUB_ENV"].read_text().splitlines())
         assert run("kubectl", "get", "nodes", "-o", "name", env=env) == "node/kind-control-plane\n"
+        assert run("kubectl", "get", "nodes", "-ojsonpath={..kubeletVersion}", env=env) == "v1.37.0"
         (on_miss,) = (each for each in WORKFLOW["jobs"]["test"]["steps"] if "if" in each)
         run_script(f"{on_miss['run']}kind delete cluster", env)
         run_step(STEPS[-1], inputs | {"from": "prepared.tar", "cluster_name": "copy"}, env)

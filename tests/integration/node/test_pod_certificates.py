@@ -119,6 +119,14 @@ def test_denied_request_is_reported(cluster: LocalCluster) -> None:
     assert 'was denied, reason="InvalidUnverified' in cluster.kubectl("events", "--for=pod/denied")
 
 
+def test_signer_names_the_version_that_it_needs(pyb_factory) -> None:
+    with pyb_factory(runtime="fake") as default:
+        command = (sys.executable, "-m", "pybernetes.testing.pod_signer", "example.com/a")
+        environment = {"KUBECONFIG": str(default.kubeconfig)}
+        result = subprocess.run(command, env=environment, capture_output=True, check=False)
+    assert (result.returncode, b"--kubernetes-version 1.37" in result.stderr) == (1, True)
+
+
 def test_node_declares_its_features(cluster: LocalCluster) -> None:
     status = cluster.kubectl_json("get", "node/node-1")["status"]
     assert "RestartAllContainersOnContainerExits" in status["declaredFeatures"]

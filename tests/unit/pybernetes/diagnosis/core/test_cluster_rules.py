@@ -192,6 +192,8 @@ def test_a_terminating_namespace_points_to_the_blocking_object():
             {"status": {"conditions": [condition("Ready", "False", "NoLicense")]}},
             ["error NoLicense"],
         ),
+        ({"status": {"conditions": [condition("Failed", "True", "NoSpace")]}}, ["error NoSpace"]),
+        ({"status": {"conditions": [condition("Failed", "False", "NoSpace")]}}, []),
         ({"metadata": deleted(60, "a.io/b")}, ["warning StuckFinalizer"]),
     ],
 )

@@ -135,6 +135,12 @@ def test_pods_of_the_machine_are_not_ready_and_give_up_their_leases() -> None:
     assert [each["spec"]["holderIdentity"] for each in trees[2:]] == ["", *holders[1:]]
 
 
+def test_a_copy_does_not_wait_for_a_pod_that_needs_a_signer() -> None:
+    status = {"conditions": [{"type": "Ready", "status": "True"}]}
+    spec = {"nodeName": "node-1", "volumes": [{"projected": {"sources": [{"podCertificate": {}}]}}]}
+    assert power_off([stored("pods/shop/web", "web", spec=spec, status=status)], NEW) == []
+
+
 def test_shared_volumes_and_fixed_ports_are_named() -> None:
     container = {"ports": [{"containerPort": 80, "hostPort": 8080}, {"containerPort": 81}]}
     spec = {
