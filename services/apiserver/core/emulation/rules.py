@@ -48,10 +48,6 @@ def _zero_sleep(spec: Json, path: str) -> Causes:
                 yield checks.invalid(f"{at}.{hook}", 0, detail)
 
 
-def _min_replicas(spec: Json, path: str) -> Causes:
-    yield from checks.at_least(f"{path}.minReplicas", spec.get("minReplicas"), 1)
-
-
 def _search_domains(config: Json, path: str) -> Causes:
     for field, domain in trees.indexed(config, "searches", f"{path}."):
         yield from checks.named(field, domain.removesuffix("."), names.dns1123_subdomain)
@@ -188,8 +184,6 @@ RULES: Final[Mapping[str, tuple[str, Rule]]] = {
     "spread_label_keys": ("core.v1.TopologySpreadConstraint", _spread_label_keys),
     "traffic_distribution": ("core.v1.ServiceSpec", _only("trafficDistribution", "PreferClose")),
     "variable_names": ("core.v1.PodSpec", _variable_names),
-    "zero_min_replicas": ("autoscaling.v2.HorizontalPodAutoscalerSpec", _min_replicas),
-    "zero_min_replicas_v1": ("autoscaling.v1.HorizontalPodAutoscalerSpec", _min_replicas),
     "zero_sleep": ("core.v1.PodSpec", _zero_sleep),
 }
 """Each rule, and the type that it checks."""

@@ -9,13 +9,17 @@ from pybernetes.schema.scheme import ResourceType
 
 from .. import trees
 from ..resource import Context, Strategy
-from ..resources import apiextensions, pods, resourceslices, storageclasses
+from ..resources import apiextensions, autoscalers, pods, resourceslices, storageclasses
 from ..resources.requirements import pod_resources
 
 
 class _Crds(apiextensions.CustomResourceDefinitions):
     columns = Strategy.columns
     bounds_names = False
+
+
+class _Hpas(autoscalers.HorizontalPodAutoscalers):
+    replicas_min = 1
 
 
 class _Pods(pods.Pods):
@@ -53,6 +57,7 @@ class OlderResource(ResourceType):
 
 STRATEGIES: Final[Mapping[str, Strategy]] = {
     "apiextensions.k8s.io/customresourcedefinitions": _Crds(),
+    "autoscaling/horizontalpodautoscalers": _Hpas(),
     "pods": _Pods(),
     "resource.k8s.io/resourceslices": _ResourceSlices(),
     "storage.k8s.io/storageclasses": _StorageClasses(),

@@ -13,7 +13,6 @@ from pybernetes.schema.normalise import SCHEMA_OR
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Field, Type
 
-from . import expressions
 from .edits import EDITS, Edit, dropping
 from .rules import RULES, UPDATE_RULES, Rule
 
@@ -106,6 +105,8 @@ class Emulation:
         for name, rule in (RULES[name] for name in names if name not in UPDATE_RULES):
             self._rules[name].append(rule)
         if functions := frozenset(release.without("functions")):
+            from . import expressions  # lazy: imports CEL's parser
+
             for name, keys in expressions.EXPRESSIONS.items():
                 self._rules[name].append(partial(expressions.check, functions, keys))
         self._later_errors = [re.compile(each, re.DOTALL) for each in release.without("errors")]

@@ -33,6 +33,7 @@ class HorizontalPodAutoscalers(Strategy):
 
     has_status = True
     skips_schema_validation = True
+    replicas_min = 0
     columns = autoscaler_columns.COLUMNS
 
     def default(self, obj: Json) -> None:
@@ -72,7 +73,7 @@ class HorizontalPodAutoscalers(Strategy):
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(_as_v2(obj), "spec")
         min_replicas, max_replicas = spec.get("minReplicas"), spec.get("maxReplicas") or 0
-        yield from checks.at_least("spec.minReplicas", min_replicas, 0)
+        yield from checks.at_least("spec.minReplicas", min_replicas, self.replicas_min)
         if max_replicas:
             yield from checks.at_least("spec.maxReplicas", max_replicas, 1)
         else:

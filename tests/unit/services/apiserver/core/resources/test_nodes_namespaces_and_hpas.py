@@ -107,10 +107,8 @@ def test_hpa_metric_sources_are_validated(metric: Json, messages: list[str]) -> 
 
 
 def test_hpa_replica_bounds_and_behavior_are_validated() -> None:
-    assert hpa_errors(minReplicas=-1) == [
-        "spec.minReplicas: Invalid value: -1: must be greater than or equal to 0"
-    ]
     assert hpa_errors(minReplicas=0, maxReplicas=0) == [
+        "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1",
         "spec.maxReplicas: Required value: must be set and greater than 0",
         "spec.metrics: Forbidden: must specify at least one Object or External metric to support "
         "scaling to zero replicas",
