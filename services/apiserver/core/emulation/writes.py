@@ -86,7 +86,6 @@ class Emulation:
     """
 
     def __init__(self, release: Release) -> None:
-        self.release = release
         self._edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
         for feature in () if release.keeps_gated_fields else release.missing:
             lists = feature.lists
