@@ -16,6 +16,7 @@ FIXED_KEYS = {
     "pybernetes/primitives/memo.py": "it weighs the entries",
     "pybernetes/engine/shim/traced/thread.py": "32 descriptors",
     "pybernetes/machinery/names.py": "our own patterns",
+    "pybernetes/machinery/releases.py": "the releases that the process's own flags name",
     "pybernetes/operations/in_docker/agent.py": "one entry",
     "pybernetes/schema/": "built-in types and their fields",
     "pybernetes/transport/ca_bundles.py": "the process's own files",
