@@ -1,5 +1,6 @@
 """Every kind round-trips through protobuf, the encoding that typed Go clients use."""
 
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ ORPHAN = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Orp
 def protobuf_request(
     kube: ApiServerProcess, method: str, path: str, body: Any = None
 ) -> tuple[int, Any]:
-    raw = encode_body(body) if body is not None else None
+    raw = encode_body(deepcopy(body)) if body is not None else None  # which normalises in place
     headers = {"Accept": f"{PROTOBUF},application/json", "Content-Type": PROTOBUF}
     response, payload = kube.exchange(method, path, raw, headers=headers)
     return response.status, decode_body(payload)

@@ -9,6 +9,7 @@ from tests.support.kube_apiserver import Reference
 pytestmark = [pytest.mark.core, pytest.mark.needs("kube-apiserver", "etcd")]
 
 UNGATED_STATUS = {
+    "claim status that an update omits",
     "core.v1.ContainerStatus.allocatedResources",
     "core.v1.ContainerStatus.allocatedResourcesStatus",
     "core.v1.ContainerStatus.resources",
