@@ -23,7 +23,8 @@ filterwarnings = error
 @pytest.mark.parametrize("pages", ["docs/testing.md README.md", "docs/operators.md"])
 def test_every_example_passes(pytester: pytest.Pytester, pages: str) -> None:
     examples = EXAMPLE.findall("".join((ROOT / page).read_text() for page in pages.split()))
-    examples = [each for each in examples if each[0] != "test_postgres.py"]  # test_applications.py
+    # test_applications.py runs the first. The second needs the reader's own Dockerfile.
+    examples = [each for each in examples if each[0] not in ("test_postgres.py", "test_shop.py")]
     (pytester.path / "pytest.ini").write_text(SETTINGS)
     for number, (name, text) in enumerate(examples):
         (pytester.path / (name or f"test_example_{number}.py")).write_text(text)
