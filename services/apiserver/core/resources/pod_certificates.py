@@ -19,7 +19,6 @@ from ..rules import certificate_rules, checks, condition_rules, issued_certifica
 from ..rules.checks import Causes
 from ..rules.issued_certificates import LIFETIME_S_MIN, STUB
 
-"""The limit for the signers of kubernetes.io."""
 UID_BYTES_MAX: Final = 128
 STUB_BYTES_MAX: Final = 10 * 1024
 RSA_BITS: Final = (3072, 4096)
