@@ -4,10 +4,10 @@ Source: Kubernetes pkg/apis/certificates/validation/validation.go. Differs: erro
 block are less detailed than those of Go's parser.
 """
 
-import re
 from collections.abc import Mapping
 from typing import Final
 
+from pybernetes.formats import pem_blocks
 from pybernetes.formats.certificates import subject_in
 from pybernetes.machinery import names
 
@@ -21,41 +21,32 @@ SIGNER_BYTES_MAX: Final = 571
 """The length of `<domain>/<namespace>.<name>`."""
 USER_ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
 
-_BLOCK: Final = re.compile(rb"-----BEGIN ([^\n-]*)-----\s*\n(.*?\n)-----END \1-----", re.DOTALL)
-
 
 def request_fault(pem: bytes) -> str:
     """Return the error in a PEM CSR, or "" if it is well-formed and correctly signed."""
     from cryptography import x509
 
-    block = _BLOCK.search(pem)
-    if block is None or block[1].decode() != REQUEST:
+    block = next(pem_blocks.blocks(pem.decode("latin-1")), None)
+    if block is None or block.type != REQUEST:
         return f"PEM block type must be {REQUEST}"
-    try:
-        is_signed = x509.load_pem_x509_csr(block[0]).is_signature_valid
-    except ValueError:
+    try:  # the whole text, as the signer and admission read it
+        is_signed = x509.load_pem_x509_csr(pem).is_signature_valid
+    except (ValueError, x509.InvalidVersion):
         return "x509: malformed certificate request"
     return "" if is_signed else "x509: signature verification failure"
 
 
 def chain_fault(pem: bytes) -> str:
     """Return the error in a PEM certificate chain, or "" if it is valid or empty."""
-    from cryptography import x509
-
-    if not pem:
-        return ""
-    blocks = list(_BLOCK.finditer(pem))
+    blocks = list(pem_blocks.blocks(pem.decode("latin-1")))
     for block in blocks:
-        if block[1].decode() != CERTIFICATE:
-            block_type = block[1].decode()
-            return f'only {CERTIFICATE} PEM blocks are allowed, found "{block_type}"'
-        if b":" in block[2]:
+        if block.type != CERTIFICATE:
+            return f'only {CERTIFICATE} PEM blocks are allowed, found "{block.type}"'
+        if block.has_headers:
             return "no PEM block headers are permitted"
-        try:
-            x509.load_pem_x509_certificate(block[0])
-        except ValueError:
+        if block.certificate() is None:
             return "x509: malformed certificate"
-    return "" if blocks else f"must contain at least one {CERTIFICATE} PEM block"
+    return f"must contain at least one {CERTIFICATE} PEM block" if pem and not blocks else ""
 
 
 def subject_values(pem: bytes, attribute: str) -> list[str]:
