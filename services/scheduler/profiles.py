@@ -32,7 +32,7 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
         named_settings = msgspec.structs.replace(each, scheduler_name=name)
         try:
             plugins = dict(_out_of_tree(named_settings))
-            profiles.append(profile_of(cluster, named_settings, plugins, ignored, config.release))
+            profiles.append(profile_of(cluster, named_settings, plugins, ignored, cluster.release))
         except ValueError as error:
             raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
     return tuple(profiles)

@@ -36,8 +36,7 @@ class Observed:
     ) -> None:
         """Raises ConfigError."""
         self.cluster = cluster = Cluster(release)
-        gates = tuple(f"{gate}={is_on}" for gate, is_on in release.switched)
-        config = Config(config=scheduler_config, emulated_version=release.name, feature_gates=gates)
+        config = Config(config=scheduler_config)
         profiles = profiles_of(config, settings.read(scheduler_config, release), cluster)
         self.profiles = {each.name: each for each in profiles}
         self.pending: dict[str, PodInfo] = {}

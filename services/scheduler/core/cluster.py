@@ -33,6 +33,7 @@ class Cluster:
     """Nodes and pods, updated by watch events; updates return the changes that may wake pods."""
 
     def __init__(self, release: Release = DEFAULT) -> None:
+        self.release = release
         self._nodes: dict[str, NodeInfo] = {}
         self._node_by_pod: dict[str, str] = {}  # pod uid to node name
         self._assumed: set[str] = set()
