@@ -6,17 +6,21 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.component import yaml_text
+from pybernetes.logs import get_logger
 from pybernetes.machinery.releases import LATEST
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..auth.authz import Authorizers
 from ..auth.rbac import Rbac
+from ..core import trees
 from .policy_settings import PolicySettings
 from .webhook_settings import WebhookSettings
 
 _KIND = "AdmissionConfiguration"
 _VERSIONS = ("apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1")
+
+log = get_logger("admission")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +61,8 @@ def read_configurations(path: Path | None) -> dict[str, Json]:
         if configuration is None and plugin.get("path"):
             configuration = _load(path.parent / plugin["path"])
         configurations[name] = configuration or {}
+        if name.endswith("AdmissionWebhook") and trees.text(configuration, "kubeConfigFile"):
+            log.warning("kubeConfigFile is not supported: webhooks get no credentials", plugin=name)
     return configurations
 
 

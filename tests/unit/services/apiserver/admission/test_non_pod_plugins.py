@@ -175,6 +175,21 @@ plugins:
         read_configurations(path)
 
 
+def test_credentials_for_webhooks_are_reported_as_unsupported(tmp_path: Path, capsys) -> None:
+    path = tmp_path / "admission.yaml"
+    path.write_text("""
+apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins:
+- {name: MutatingAdmissionWebhook, configuration: {kubeConfigFile: ""}}
+- {name: ValidatingAdmissionWebhook, configuration: {kubeConfigFile: /etc/webhooks.yaml}}
+""")
+    read_configurations(path)
+    [line] = capsys.readouterr().err.splitlines()
+    assert "kubeConfigFile is not supported" in line
+    assert "ValidatingAdmissionWebhook" in line
+
+
 async def test_device_admin_access_requires_the_namespace_label() -> None:
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
     plugin, claim_kind = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
