@@ -34,6 +34,16 @@ def test_kubectl_auth_whoami_with_and_without_impersonation(server: ApiServerPro
     assert "7" in output
 
 
+def test_impersonation_with_a_thousand_headers(server: ApiServerProcess) -> None:
+    groups = [f"g{number}" for number in range(1000)]
+    flags = (f"--as-group={each}" for each in groups)
+    assert " ".join(groups) in server.kubectl("auth", "whoami", "--as=jane", *flags)
+    for count, code in ((1000, 200), (2049, 431)):  # over HTTP/1.1
+        extra = {f"Impersonate-Extra-{number}": "x" for number in range(count)}
+        headers = {"Impersonate-User": "jane", **extra}
+        assert server.request("GET", "/version", headers=headers)[0] == code
+
+
 def test_kubectl_auth_can_i_reports_permissions(server: ApiServerProcess) -> None:
     assert server.kubectl("auth", "can-i", "delete", "nodes").strip().endswith("yes")
     assert "*.*" in server.kubectl("auth", "can-i", "--list")
