@@ -15,6 +15,7 @@ import random
 from collections import deque
 from collections.abc import Callable
 from dataclasses import field
+from io import BytesIO
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -413,6 +414,9 @@ class SimDisk:
         """Return a file's content, or a range of it."""
         data = self.medium.find(path).data
         return bytes(data[offset:] if size < 0 else data[offset : offset + size])
+
+    def open(self, path: Path) -> BytesIO:
+        return BytesIO(self.read(path))
 
     def size(self, path: Path) -> int:
         return len(self.medium.find(path).data)

@@ -9,7 +9,7 @@ import os
 import shutil
 from collections.abc import AsyncIterator, Iterable, Mapping
 from hashlib import sha256
-from io import BufferedReader
+from io import BufferedReader, BytesIO
 from pathlib import Path
 
 from pybernetes.primitives.dataclass import dataclass
@@ -79,14 +79,13 @@ def _read_chunk(file: BufferedReader, size: int) -> bytes:
 
 def read(path: Path) -> tuple[Head, State]:
     """Decode a backup; raise CorruptBackup if it is incomplete or corrupt."""
-    data = memoryview(path.read_bytes())
+    data = path.read_bytes()
     if len(data) % BLOCK_BYTES != DIGEST_BYTES:
         raise CorruptBackup(f"{path}: not a complete backup: unexpected file size")
-    body, digest = data[:-DIGEST_BYTES], data[-DIGEST_BYTES:]
-    if sha256(body).digest() != digest:
+    if sha256(memoryview(data)[:-DIGEST_BYTES]).digest() != data[-DIGEST_BYTES:]:
         raise CorruptBackup(f"{path}: wrong checksum: it is damaged")
     try:
-        return snapshot.decode(body)
+        return snapshot.decode(BytesIO(data))
     except CorruptSnapshot as error:
         raise CorruptBackup(f"{path}: {error}") from None
 

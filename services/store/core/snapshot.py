@@ -7,7 +7,7 @@ history), and an end marker with the record count. A snapshot without its end ma
 import zlib
 from collections.abc import Generator, Iterable, Iterator
 from struct import Struct
-from typing import Literal
+from typing import BinaryIO, Literal
 
 import msgspec
 
@@ -121,9 +121,9 @@ def _frame(content: Head | Slice | End) -> bytes:
     return _FRAME.pack(len(payload), zlib.crc32(payload)) + payload
 
 
-def decode(data: bytes | memoryview) -> tuple[Head, State]:
+def decode(data: BinaryIO) -> tuple[Head, State]:
     """Rebuild the state; raise CorruptSnapshot if the data is damaged."""
-    frames = _frames(memoryview(data))
+    frames = _frames(data)
     head = next(frames, None)
     if not isinstance(head, Head):
         raise CorruptSnapshot("the header is missing")
@@ -139,24 +139,15 @@ def decode(data: bytes | memoryview) -> tuple[Head, State]:
     raise CorruptSnapshot("the end marker is missing")
 
 
-def read_head(data: bytes | memoryview) -> Head:
-    """Decode only the snapshot's header."""
-    head = next(_frames(memoryview(data)), None)
-    if not isinstance(head, Head):
-        raise CorruptSnapshot("the header is missing")
-    return head
-
-
-def _frames(data: memoryview) -> Iterator[Head | Slice | End]:
-    if data[: len(MAGIC)] != MAGIC:
+def _frames(data: BinaryIO) -> Iterator[Head | Slice | End]:
+    if data.read(len(MAGIC)) != MAGIC:
         raise CorruptSnapshot("not a snapshot of this version of the store")
     at = len(MAGIC)
-    while at < len(data):
-        if at + _FRAME.size > len(data):
+    while prefix := data.read(_FRAME.size):
+        if len(prefix) < _FRAME.size:
             raise CorruptSnapshot(f"truncated at byte {at}")
-        length, checksum = _FRAME.unpack_from(data, at)
-        payload = data[at + _FRAME.size : at + _FRAME.size + length]
-        if length > FRAME_BYTES_MAX or len(payload) < length:
+        length, checksum = _FRAME.unpack(prefix)
+        if length > FRAME_BYTES_MAX or len(payload := data.read(length)) < length:
             raise CorruptSnapshot(f"truncated at byte {at}")
         if zlib.crc32(payload) != checksum:
             raise CorruptSnapshot(f"wrong checksum at byte {at}")

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Thread as OsThread
-from typing import Protocol, TypeVar, cast
+from typing import BinaryIO, Protocol, TypeVar, cast
 
 from pybernetes.component.crashes import Fatal
 from pybernetes.linux.files import sync, sync_directory
@@ -111,6 +111,10 @@ class Disk(Protocol):
 
     def read(self, path: Path, offset: int = 0, size: int = -1) -> bytes:
         """Read a whole file, or `size` bytes from `offset`."""
+        ...
+
+    def open(self, path: Path) -> BinaryIO:
+        """Open a file for reading."""
         ...
 
     def size(self, path: Path) -> int:
@@ -285,6 +289,9 @@ class SystemDisk:
         with path.open("rb", buffering=0) as file:
             file.seek(offset)
             return file.read(size) or b""
+
+    def open(self, path: Path) -> BinaryIO:
+        return path.open("rb")
 
     def size(self, path: Path) -> int:
         return path.stat().st_size

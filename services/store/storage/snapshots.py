@@ -1,4 +1,4 @@
-"""Snapshot files: written in slices while the member runs, and read whole at startup.
+"""Snapshot files: written in slices while the member runs, and read in slices at startup.
 
 A snapshot is atomic: it is renamed into place once it is durable, and only then is the log
 compacted. Writing one neither forks, copies nor pauses the state.
@@ -127,7 +127,8 @@ class SnapshotFiles:
 
     def read(self, path: Path) -> tuple[Head, State]:
         """Decode a snapshot file, or raise CorruptSnapshot. Slow for a large file."""
-        return snapshot.decode(self.disk.read(path))
+        with self.disk.open(path) as file:
+            return snapshot.decode(file)
 
     def _adopt(self, path: Path, index: int, term: int) -> None:
         """Rename the file into place and delete older snapshots; runs in a thread."""

@@ -1,3 +1,4 @@
+from io import BytesIO
 from typing import Any
 
 import pytest
@@ -89,7 +90,7 @@ def test_alarm_commands_list_by_type_and_return_the_changed_alarms() -> None:
 
 def test_alarms_are_part_of_a_snapshot() -> None:
     state = with_alarm(AlarmType.NOSPACE)
-    _, restored = snapshot.decode(b"".join(snapshot.encode(state, 9, 4)))
+    _, restored = snapshot.decode(BytesIO(b"".join(snapshot.encode(state, 9, 4))))
     assert restored.alarms.all() == state.alarms.all() != ()
     assert result_types(restored, PUT) == {NoSpace}
 

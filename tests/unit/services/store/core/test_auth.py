@@ -1,3 +1,4 @@
+from io import BytesIO
 from typing import Any
 
 import pytest
@@ -141,7 +142,7 @@ def test_deleted_role_is_revoked_from_all_users() -> None:
 def test_users_and_roles_are_part_of_a_snapshot() -> None:
     state = auth_enabled_state()
     apply_all(state, Authenticate("ann", "token"))
-    _, restored = snapshot.decode(b"".join(snapshot.encode(state, 9, 4)))
+    _, restored = snapshot.decode(BytesIO(b"".join(snapshot.encode(state, 9, 4))))
     assert restored.auth.data() == state.auth.data()
     assert restored.auth.tokens == {}
     assert apply_as(restored, Put(b"k", b"v")) is errors.UserEmpty

@@ -1,4 +1,5 @@
 from collections.abc import Generator
+from io import BytesIO
 
 import pytest
 
@@ -50,7 +51,7 @@ def test_hash_is_independent_of_sweep_progress_and_restore(compacted: int) -> No
         late.apply(Compact(compacted), 0)
     sweep_all(early)
     late.mvcc.sweep(300)
-    _, restored = snapshot.decode(b"".join(snapshot.encode(late, 9, 4)))
+    _, restored = snapshot.decode(BytesIO(b"".join(snapshot.encode(late, 9, 4))))
     for revision in (0, early.mvcc.revision - 5, max(compacted, 900)):
         expected = compute_hash(early.mvcc, revision)
         assert (

@@ -1,5 +1,6 @@
 """Model-based test of the key space against a full dictionary copy for each revision."""
 
+from io import BytesIO
 from typing import Any
 
 from hypothesis import settings
@@ -117,7 +118,7 @@ class MvccAgainstModel(RuleBasedStateMachine):
     @precondition(lambda self: self.revision > 1)
     @rule()
     def restart_from_a_snapshot(self) -> None:
-        head, self.state = snapshot.decode(b"".join(snapshot.encode(self.state, 7, 3)))
+        head, self.state = snapshot.decode(BytesIO(b"".join(snapshot.encode(self.state, 7, 3))))
         assert (head.index, head.term) == (7, 3)
 
     @invariant()

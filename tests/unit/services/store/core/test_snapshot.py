@@ -1,3 +1,5 @@
+from io import BytesIO
+
 import pytest
 
 from pybernetes.services.store.core import snapshot
@@ -23,7 +25,7 @@ def populated_state() -> State:
 
 def test_a_snapshot_restores_keys_history_and_leases() -> None:
     state = populated_state()
-    head, restored = snapshot.decode(b"".join(snapshot.encode(state, 9, 4)))
+    head, restored = snapshot.decode(BytesIO(b"".join(snapshot.encode(state, 9, 4))))
     assert (head.index, head.term) == (9, 4)
     assert (restored.mvcc.revision, restored.mvcc.compact_revision) == (502, 300)
     assert restored.range(EVERYTHING) == state.range(EVERYTHING)
@@ -45,7 +47,7 @@ def test_snapshot_excludes_concurrent_writes() -> None:
         state.apply(DeleteRange(b"key-200"), 2_000)
         state.apply(Compact(state.mvcc.revision), 2_000)
         state.mvcc.sweep(1_000)
-    _, restored = snapshot.decode(data)
+    _, restored = snapshot.decode(BytesIO(data))
     assert restored.range(EVERYTHING) == expected
 
 
@@ -64,17 +66,11 @@ def test_corruption_and_truncation_at_any_byte_are_detected() -> None:
     data = b"".join(snapshot.encode(state, 9, 4))
     for at in range(len(data)):
         with pytest.raises(CorruptSnapshot):
-            snapshot.decode(data[:at])
+            snapshot.decode(BytesIO(data[:at]))
         changed = bytearray(data)
         changed[at] ^= 0x40
         with pytest.raises(CorruptSnapshot):
-            snapshot.decode(bytes(changed))
-
-
-def test_header_can_be_decoded_alone() -> None:
-    chunks = snapshot.encode(populated_state(), 9, 4)
-    assert snapshot.read_head(next(chunks) + next(chunks)).revision == 502
-    chunks.close()  # type: ignore[attr-defined]
+            snapshot.decode(BytesIO(bytes(changed)))
 
 
 @pytest.mark.core
@@ -86,5 +82,5 @@ def test_many_leases_and_large_records_round_trip() -> None:
         state.leases.grant(number + (1 << 40), 60, 1 << 40)
     chunks = list(snapshot.encode(state, 9, 4))
     assert max(map(len, chunks[2:])) < snapshot.SLICE_BYTES + 400_000
-    _, restored = snapshot.decode(b"".join(chunks))
+    _, restored = snapshot.decode(BytesIO(b"".join(chunks)))
     assert restored.range(EVERYTHING) == state.range(EVERYTHING)
