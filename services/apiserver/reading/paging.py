@@ -6,10 +6,10 @@ evicted, or the client switches to another server, they are read from the store 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/continue.go.
 """
 
+import asyncio
 import base64
 import binascii
 from collections import OrderedDict
-from itertools import islice
 from math import inf
 
 import orjson
@@ -26,6 +26,9 @@ from ..core.watching.watch_cache import selected
 
 SNAPSHOTS_MAX = 64
 """Concurrent paginated lists; beyond this, the oldest continues from the store."""
+
+TURN_OBJECTS = 500
+"""Objects examined before other requests get a turn. A selector parses each on its first use."""
 
 NEWEST = -1
 """The revision in a token that continues after a compaction, at the latest revision."""
@@ -73,7 +76,7 @@ class Page:
     """The number of objects after this page; None if a selector makes it unknown."""
 
 
-def page(
+async def page(
     objects: Ordered,
     prefix: str,
     selection: Selection,
@@ -83,23 +86,22 @@ def page(
 ) -> Page:
     """Return at most `limit` objects from `start` on, fewer once they reach `size` bytes.
 
-    With a limit of 0, return all of them.
+    With a limit of 0, return all of them. `objects` must not change meanwhile.
     """
-    after = prefix + start
-    matching = selected(objects, prefix, selection, after)
-    if limit <= 0:
-        return Page(list(matching), "", None)
-    items = []
-    for entry in islice(matching, limit):
+    items: list[Entry] = []
+    scope = Selection(selection.namespace, selection.name)
+    for number, entry in enumerate(selected(objects, prefix, scope, prefix + start), 1):
+        if number % TURN_OBJECTS == 0:
+            await asyncio.sleep(0)
+        if not selection.matches(entry):
+            continue
+        if limit > 0 and (len(items) == limit or size <= 0):
+            last = items[-1].key
+            remaining = objects.count(prefix, last) if selection.selects_all else None
+            return Page(items, last[len(prefix) :] + "\0", remaining)
         items.append(entry)
         size -= len(entry.raw)
-        if size <= 0:
-            break
-    if next(matching, None) is None:
-        return Page(items, "", None)
-    last = items[-1].key
-    remaining = objects.count(prefix, last) if selection.selects_all else None
-    return Page(items, last[len(prefix) :] + "\0", remaining)
+    return Page(items, "", None)
 
 
 class Snapshots:

@@ -152,7 +152,7 @@ class Reader:
             except CompactedError:
                 raise Gone("The resourceVersion for the provided list is too old.") from None
         await self._wait_for_version(version)
-        return self._list_cache(stored, prefix, selection, options)
+        return await self._list_cache(stored, prefix, selection, options)
 
     async def _list_continued(
         self, stored: Resource, prefix: str, selection: Selection, options: ListOptions
@@ -161,10 +161,10 @@ class Reader:
         token = Token.decode(options.continue_)
         if token.revision == NEWEST:
             await self._caches.fresh()
-            return self._list_cache(stored, prefix, selection, options, token.start)
+            return await self._list_cache(stored, prefix, selection, options, token.start)
         snapshot = self._snapshots.find(stored, token.revision)
         if snapshot is not None:
-            result_page = page(
+            result_page = await page(
                 snapshot, prefix, selection, options.limit, token.start, options.page_bytes
             )
             return _listed(result_page, token.revision)
@@ -181,7 +181,7 @@ class Reader:
         elif resource_version != "0":
             await self._caches.reached(parse_version(resource_version))
 
-    def _list_cache(
+    async def _list_cache(
         self,
         stored: Resource,
         prefix: str,
@@ -192,11 +192,13 @@ class Reader:
         cache = self._caches.of(stored)
         if options.limit <= 0 and selection.selects_all and not start:
             return Listed(tuple(cache.segments(prefix)), cache.revision)
-        objects = cache.snapshot()
-        result_page = page(objects, prefix, selection, options.limit, start, options.page_bytes)
+        objects, revision = cache.snapshot(), cache.revision
+        result_page = await page(
+            objects, prefix, selection, options.limit, start, options.page_bytes
+        )
         if result_page.following:
-            self._snapshots.keep(stored, cache.revision, objects)
-        return _listed(result_page, cache.revision)
+            self._snapshots.keep(stored, revision, objects)
+        return _listed(result_page, revision)
 
     async def _list_store(
         self,

@@ -1,11 +1,13 @@
 """Pagination returns every object once, at one revision, despite concurrent writes."""
 
+import asyncio
 from collections.abc import Mapping
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pybernetes.machinery import labels
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Resource
 from pybernetes.services.apiserver.core.watching.entry import Entry
@@ -15,6 +17,7 @@ from pybernetes.services.apiserver.core.watching.selection import Selection
 from pybernetes.services.apiserver.reading.paging import (
     NEWEST,
     SNAPSHOTS_MAX,
+    TURN_OBJECTS,
     Snapshots,
     Token,
     expired,
@@ -44,7 +47,7 @@ def test_pages_list_each_object_once_despite_concurrent_writes(
     names: list[str] = []
     start, remaining = "", len(numbers)
     for round_number in range(200):
-        result = page(snapshot, PREFIX, Selection(), limit, start)
+        result = asyncio.run(page(snapshot, PREFIX, Selection(), limit, start))
         names += [each.name for each in result.items]
         remaining -= len(result.items)
         assert result.remaining in (None, remaining)
@@ -57,11 +60,24 @@ def test_pages_list_each_object_once_despite_concurrent_writes(
     assert names == [f"{number:03}" for number in sorted(numbers)]
 
 
-def test_remaining_item_count_is_omitted_with_a_selector() -> None:
+async def test_remaining_item_count_is_omitted_with_a_selector() -> None:
     objects = Segments([entry(number) for number in range(9)])
-    filtered = page(objects, PREFIX, Selection(namespace="default", name="003"), 1)
+    filtered = await page(objects, PREFIX, Selection(namespace="default", name="003"), 1)
     assert ([each.name for each in filtered.items], filtered.remaining) == (["003"], None)
-    assert page(objects, PREFIX, Selection(), 4).remaining == 5
+    assert (await page(objects, PREFIX, Selection(), 4)).remaining == 5
+
+
+async def test_other_tasks_run_while_a_selector_examines_many_objects() -> None:
+    objects = Segments([entry(number) for number in range(3 * TURN_OBJECTS)])
+    selection = Selection(by_labels=labels.parse("!app"))
+    listing = asyncio.create_task(page(objects.snapshot(), PREFIX, selection, 0))
+    removed = 0
+    while not listing.done():
+        await asyncio.sleep(0)
+        objects.remove(entry(999 - removed).key)
+        removed += 1
+    assert removed > 3
+    assert len(listing.result().items) == 3 * TURN_OBJECTS
 
 
 def test_least_recently_used_snapshots_are_evicted() -> None:
