@@ -16,6 +16,7 @@ from pybernetes.formats.http1 import (
 from ..core.gateway import http1
 from ..core.gateway.messages import HOP_BY_HOP, Request, Response, trailers_of
 from . import tcp
+from .batching import BatchingProtocol
 from .peers import Connection, ResponseSink
 
 IDLE_MAX = 512
@@ -29,14 +30,14 @@ class IdleConnections(list["Http1Backend"]):
     """False once the endpoint is removed."""
 
 
-class Http1Backend(asyncio.Protocol):
+class Http1Backend(BatchingProtocol):
     """Carries one request at a time, and returns to its pool between requests."""
 
     def __init__(self, pool: IdleConnections, connections: set[Connection], idle_s: float) -> None:
+        super().__init__()
         self._pool = pool
         self._connections = connections
         self._idle_s = idle_s
-        self._transport = cast("asyncio.Transport", None)
         self._reader = ResponseReader(HOP_BY_HOP)
         self._exchange: ResponseSink | None = None
         self._method = b""
@@ -70,18 +71,18 @@ class Http1Backend(asyncio.Protocol):
         self._method = request.method
         self._is_sent = is_end
         self._is_chunked = request.length is None
-        self._transport.write(http1.format_request(request, body, is_end=is_end))
+        write = self._write_soon if is_end and self._released_s else self._write
+        write(http1.format_request(request, body, is_end=is_end))
 
     def send(self, data: bytes) -> None:
         """Send a chunk of the body."""
-        if self.is_usable:
-            self._transport.write(format_chunk(data) if self._is_chunked else data)
+        self._write(format_chunk(data) if self._is_chunked else data)
 
     def finish(self, trailers: Fields) -> None:
         """End the request."""
         self._is_sent = True
-        if self._is_chunked and self.is_usable:
-            self._transport.write(format_last_chunk(trailers))
+        if self._is_chunked:
+            self._write(format_last_chunk(trailers))
 
     def pause_reading(self) -> None:
         """Stop reading the response."""
@@ -126,7 +127,7 @@ class Http1Backend(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Forward the response."""
         exchange, reader = self._exchange, self._reader
-        if exchange is None:  # unsolicited data must not be read as the next response
+        if exchange is None or self._held:  # unsolicited data is not the next response
             self._transport.abort()
             return
         reader.pending = data
@@ -179,7 +180,9 @@ class Http1Backend(asyncio.Protocol):
         exchange, self._exchange = self._exchange, None
         # A FIN acknowledges all received data, so unacknowledged bytes mean that the backend closed
         # before the request arrived.
-        is_unread = exchange is not None and tcp.has_unacknowledged_bytes(self._transport)
+        is_unread = exchange is not None and (
+            bool(self._held) or tcp.has_unacknowledged_bytes(self._transport)
+        )
         self._transport.abort()
         if exchange is None:
             return
@@ -205,8 +208,8 @@ class Http1Backend(asyncio.Protocol):
         self._connections.discard(self)
         exchange, self._exchange = self._exchange, None
         if exchange is not None:
-            # the request was written after the backend's FIN
-            is_unread = isinstance(exc, BrokenPipeError)
+            # the request was never written, or after the backend's FIN
+            is_unread = bool(self._held) or isinstance(exc, BrokenPipeError)
             exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
         elif self in self._pool:
             self._pool.remove(self)

@@ -18,6 +18,7 @@ from pybernetes.formats.http1 import (
 from ..core.gateway import http1
 from ..core.gateway.messages import NOT_FORWARDED, Origin, Request, Response, trailers_of
 from . import tcp
+from .batching import BatchingProtocol
 from .client_http2 import Http2Client
 from .dispatch import dispatch, refuse
 from .peers import RequestSink
@@ -30,15 +31,15 @@ TURN_S: Final = 0.01
 """Time slice after which a client with pipelined requests or tiny chunks yields to others."""
 
 
-class Http1Client(asyncio.Protocol):
+class Http1Client(BatchingProtocol):
     """Serves one request at a time. It hands the connection over if the client speaks HTTP/2."""
 
     def __init__(self, gateway: Gateway, site: Site, origin: Origin) -> None:
+        super().__init__()
         self.exchange: RequestSink | None = None
         self._gateway = gateway
         self._site = site
         self._origin = origin
-        self._transport = cast("asyncio.Transport", None)
         self._reader = RequestReader(NOT_FORWARDED)
         self._is_new = True
         self._is_responding = False
@@ -114,7 +115,7 @@ class Http1Client(asyncio.Protocol):
         if not self._is_closing and not self._transport.is_closing():
             self._is_yielding = True
             self._transport.pause_reading()
-            asyncio.get_running_loop().call_soon(self._continue)
+            self._loop.call_soon(self._continue)
 
     def _continue(self) -> None:
         self._is_yielding = False
@@ -190,7 +191,9 @@ class Http1Client(asyncio.Protocol):
             hop += b"Connection: close\r\n"
         elif is_http_10:
             hop += b"Connection: keep-alive\r\n"
-        self._write(http1.format_response(response, hop, body))
+        # The gateway's own responses are never held: the client's EOF may be next.
+        write = self._write_soon if is_end and not self._is_advancing else self._write
+        write(http1.format_response(response, hop, body))
         if is_end:
             self._responded()
 
@@ -232,10 +235,6 @@ class Http1Client(asyncio.Protocol):
         if not self._is_yielding and not self._transport.is_closing():
             self._transport.resume_reading()
 
-    def _write(self, data: bytes) -> None:
-        if not self._transport.is_closing():
-            self._transport.write(data)
-
     def _responded(self) -> None:
         self._is_responding = False
         self._is_discarding = not self._reader.is_complete
@@ -250,6 +249,7 @@ class Http1Client(asyncio.Protocol):
     def _close(self) -> None:
         """Close, lingering if input is unread: a TCP reset could destroy the response."""
         self._is_closing = True
+        self._write()
         transport, reader = self._transport, self._reader
         if transport.is_closing():
             return
@@ -324,7 +324,7 @@ class Http1Client(asyncio.Protocol):
         elif not self._is_closing:
             self._since_s = monotonic()
             self.resume_reading()
-            asyncio.get_running_loop().call_soon(self._advance)
+            self._loop.call_soon(self._advance)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel the request."""

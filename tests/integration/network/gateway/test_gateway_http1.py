@@ -1,6 +1,7 @@
 """HTTP/1.1 through the gateway, byte for byte: forwarding, framing, streaming and limits."""
 
 import asyncio
+import socket
 
 import pytest
 
@@ -73,6 +74,25 @@ async def test_pipelined_requests_share_one_backend_connection_and_stay_in_order
     assert 'duration_seconds_count{route="Ingress default/shop"} 4.0' in metrics
     lab.serve()
     assert b"default/shop" not in exposition(lab.server.metrics())
+
+
+@pytest.mark.parametrize("farewell", [b"", b"HTTP/1.1 408 Timeout\r\nContent-Length: 0\r\n\r\n"])
+async def test_a_post_survives_a_pooled_connection_that_ends_as_it_arrives(
+    lab: Lab, farewell: bytes
+) -> None:
+    backend = await lab.backend()
+    lab.serve(rule())
+    client = await lab.client(GET)
+    pooled, _, _ = await backend.request()
+    pooled.send(OK)
+    assert await client.status() == 200
+    client.send(b"POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 4\r\n\r\nonce")
+    with pooled.writer.get_extra_info("socket").dup() as sock:  # the transport would act later
+        sock.send(farewell)
+        sock.shutdown(socket.SHUT_WR)
+    fresh, _, body = await backend.request()
+    fresh.send(OK)
+    assert (body, await client.status(), await pooled.rest()) == (b"once", 200, b"")
 
 
 async def test_a_long_pipeline_is_served_completely(lab: Lab) -> None:
