@@ -29,7 +29,7 @@ from ..core.balancer import Load
 from ..core.outliers import Outliers
 from .pipes import PIPE_BYTES, Pipes
 from .sides import Chooser, ChooserOf, Listener, Side
-from .sockets import HOST, Network, accept, keep_alive
+from .sockets import HOST, Network, keep_alive
 
 CONNECT_TIMEOUT_S = 1.0
 """The connect timeout if another healthy backend is available."""
@@ -190,7 +190,7 @@ class Engine:
     def _accept(self, listener: Listener) -> None:
         for _ in range(ACCEPTS_MAX):
             try:
-                sock, client_ip = accept(listener.sock)
+                sock, (client_ip, _) = listener.sock.accept()
             except BlockingIOError:
                 return
             except OSError as error:
@@ -198,6 +198,7 @@ class Engine:
                     self._pause(listener, error)
                     return
                 continue  # the client has already disconnected; see accept(2)
+            sock.setblocking(False)
             side = self._sides[sock.fileno()] = Side(sock, sock.fileno())
             side.chooser = listener.chooser_of(sock)
             side.client_ip = client_ip

@@ -17,8 +17,6 @@ from .sides import Chooser
 BACKLOG = 4096
 """The listen backlog; the kernel caps it at net.core.somaxconn."""
 
-"""linux/in.h: bind to an address that this host does not have yet."""
-
 
 Create = Callable[[int], socket.socket]
 """Returns a non-blocking IPv4 socket of a type, in some network namespace."""
@@ -175,17 +173,6 @@ def listening_socket(address: str, port: int, create: Create = host_socket) -> s
         sock.close()
         raise
     return sock
-
-
-def accept(listener: socket.socket) -> tuple[socket.socket, str]:
-    """Return a non-blocking connection and its client's IP. Raises OSError.
-
-    It has only the methods of the C base class, which is cheaper to create and close.
-    """
-    descriptor, address = listener._accept()  # type: ignore[attr-defined]
-    sock = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM, 0, descriptor)
-    sock.setblocking(False)
-    return cast("socket.socket", sock), address[0]
 
 
 def datagram_socket(
