@@ -28,9 +28,9 @@ CHOICES: dict[str, tuple[str, ...]] = {
     "transport": tuple(Pair),
 }
 NOT_ROOTLESS = (
-    "needs root. A rootless cluster cannot become one, not even through a backup, because its pod"
-    " and Service IPs are loopback addresses: create a new cluster as root, and apply your"
-    ' manifests there. See "Adding machines to a local cluster" in docs/operations.md'
+    "needs root. A rootless cluster's node and Service IPs are loopback addresses: run"
+    " `pybernetes save`, start a copy as root with `pybernetes up --from`, and convert that."
+    ' See "Adding machines to a local cluster" in docs/operations.md'
 )
 ONE_MEMBER = (
     "has one store member on each machine; use --stores 1. To convert an existing cluster, run"
