@@ -25,12 +25,16 @@ from tests.support.paths import ROOT
 
 TABLE = re.compile(r"(<!-- results: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
 HEADLINE_PAGES = (ROOT / "README.md", ROOT / "docs/index.md")
+FIRST_POD, MEMORY = "one node: from nothing to a Ready pod", "one node: memory with 56 pods"
 HEADLINES = {
-    r"(?<=ready in )[\d.]+(?= s\b)": "first start, 1 store and 1 node",
-    r"(?<=uses )\d+(?= MiB)": "idle memory, 1 store and 1 node",
-    r"(?<=back in )[\d.]+(?= s\b)": "restart of a killed apiserver, 1 store and 1 node",
+    r"(?<=Ready pod in )[\d.]+(?= s\b)": (FIRST_POD, "ours"),
+    r"(?<=Kubernetes takes )[\d.]+(?= s\b)": (FIRST_POD, "theirs"),
+    r"(?<=56 pods in )\d+(?= MiB)": (MEMORY, "ours"),
+    r"(?<=Kubernetes needs )\d+(?= MiB)": (MEMORY, "theirs"),
+    r"(?<=ready in )[\d.]+(?= s\b)": ("first start, 1 store and 1 node", "ours"),
+    r"(?<=back in )[\d.]+(?= s\b)": ("restart of a killed apiserver, 1 store and 1 node", "ours"),
 }
-"""Where those pages quote a figure, and its title."""
+"""Where those pages quote a figure, and its title and side."""
 WIDTH_PX, ROW_PX = 830, 20
 AXIS_START_PX, AXIS_END_PX = 370, 690
 STYLE = """<style>
@@ -136,8 +140,8 @@ def markdown(table: dict[str, Any]) -> str:
 
 
 def with_headlines(text: str, tables: Tables) -> str:
-    for pattern, title in HEADLINES.items():
-        median = statistics.median(figures(tables)[title]["ours"])
+    for pattern, (title, side) in HEADLINES.items():
+        median = statistics.median(figures(tables)[title][side])
         text = re.sub(pattern.replace(" ", r"\s"), f"{rounded(round(median, 1), 2):g}", text)
     return text
 
