@@ -379,12 +379,15 @@ def test_a_traced_releases_volume_and_image_still_belong_to_their_pod(lab, insta
             tree = {"apiVersion": "v1", "kind": kind, "metadata": {"name": "old"}, "spec": spec}
             create(machine, json.dumps(tree))
         assert lines() == "x"
-        for command in (("save", saved), ("down",)):
-            machine.run(*prefix, old, *command)
-        for flags in ((), ("--from", saved)):
-            machine.run(*prefix, machine.bin / "pybernetes", "up", *flags)
-            assert lines() == "x\nx"
-            machine.run(*prefix, machine.bin / "pybernetes", "down", "--purge")
+        machine.run(*prefix, old, "save", saved)
+        new = (*prefix, machine.bin / "pybernetes")
+        assert "The package has changed" in machine.run(*new, "up")
+        assert lines() == "x\nx"
+        machine.run(*new, "down")
+        for flags, expected in (((), "x\nx\nx"), (("--from", saved), "x\nx")):
+            machine.run(*new, "up", *flags)
+            assert lines() == expected
+            machine.run(*new, "down", "--purge")
 
 
 def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
