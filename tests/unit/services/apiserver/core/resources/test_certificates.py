@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from pybernetes.cluster.pki import issuer
+from pybernetes.services.apiserver.core.rules.certificate_rules import chain_fault
+from tests.support.gateway_lab import certificate
 from tests.support.sample_kinds import certificate_request
 
 from .conftest import Validator
@@ -120,3 +122,24 @@ def test_invalid_condition_or_certificate_update_is_rejected(
         validator.create(CSR), {"status": {"conditions": [APPROVED]}}, "approval"
     )
     assert validator.stored_update_errors(approved, {"status": status}, subresource) == messages
+
+
+PEM = certificate("signer").chain
+NOT_BASE64 = b"-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n"
+
+
+@pytest.mark.parametrize(
+    ("chain", "fault"),
+    [
+        (b"a comment\n" + PEM + NOT_BASE64, ""),
+        (b"not at the start of a line: " + PEM, "must contain at least one CERTIFICATE PEM block"),
+        (
+            PEM.replace(b"-----\n", b"-----\nName: value\n\n", 1),
+            "no PEM block headers are permitted",
+        ),
+        (PEM + NOT_BASE64.replace(b"!", b"QUJD"), "x509: malformed certificate"),
+    ],
+    ids=["skipped", "indented", "headers", "malformed"],
+)
+def test_a_chain_is_read_as_go_reads_it(chain: bytes, fault: str) -> None:
+    assert chain_fault(chain) == fault
