@@ -24,6 +24,11 @@ SERIES_MAX = 15
 """The maximum number of series in a graph of pods, nodes or resources, which may number
 thousands.
 """
+HEADER_ICONS_PX, CHARACTER_PX = 55, 7
+"""A column of values is as wide as its header, which leaves the rest to the names."""
+LABEL_WIDTHS_MIN_PX = {"namespace": 115, "severity": 110, "pod": 250, "reason": 220, "object": 250}
+NAME_WIDTH_MIN_PX = 165
+"""The minimum width of a table's other labels."""
 
 NEUTRAL: Steps = ((None, "text"),)
 NONE_IS_GOOD: Steps = ((None, "green"), (1, "red"))
@@ -91,8 +96,9 @@ def graph(
     *,
     stacked: bool = False,
     steps: Steps = (),
+    colors: Mapping[str, str] | None = None,
 ) -> graphs.Panel:
-    """Return a time series panel; `queries` are keyed by legend."""
+    """Return a time series panel; `queries` and `colors` are keyed by legend."""
     legend = common.VizLegendOptions().show_legend(True).display_mode(look.LegendDisplayMode.LIST)
     tooltip = common.VizTooltipOptions().mode(look.TooltipDisplayMode.MULTI)
     panel = (
@@ -115,6 +121,9 @@ def graph(
     if steps:
         style = common.GraphThresholdsStyleConfig().mode(look.GraphThresholdsStyleMode.DASHED)
         panel.thresholds(_thresholds(steps)).thresholds_style(style)
+    for name, color in (colors or {}).items():
+        fixed = dashboard.FieldColor().mode(model.FieldColorModeId.FIXED).fixed_color(color)
+        panel.override_by_name(name, [model.DynamicConfigValue("color", fixed.build())])
     return panel
 
 
@@ -148,6 +157,12 @@ def table(
     )
     for index, expr in enumerate(columns.values()):
         panel.with_target(_query(index, expr).instant().format(PromQueryFormat.TABLE))
+    for label in labels:
+        width = LABEL_WIDTHS_MIN_PX.get(label, NAME_WIDTH_MIN_PX)
+        panel.override_by_name(names[label], [model.DynamicConfigValue("custom.minWidth", width)])
+    for name in columns:
+        width = HEADER_ICONS_PX + CHARACTER_PX * len(name)
+        panel.override_by_name(name, [model.DynamicConfigValue("custom.width", width)])
     for name, unit in (units or {}).items():
         panel.override_by_name(name, [model.DynamicConfigValue("unit", unit)])
     for name, colors in (steps or {}).items():

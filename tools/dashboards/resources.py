@@ -1,5 +1,6 @@
 """The dashboards of a cluster's resources: the overview, workloads and nodes."""
 
+from grafana_foundation_sdk.models.common import VisibilityMode
 from grafana_foundation_sdk.models.dashboard import Dashboard
 from panels import (
     NONE_IS_GOOD,
@@ -32,6 +33,13 @@ ALERT_SUBJECTS = (
     " flow_schema"
 )
 """The labels that identify an alert's subject."""
+PHASE_COLORS = {
+    "Running": "green",
+    "Pending": "orange",
+    "Succeeded": "blue",
+    "Failed": "red",
+    "Unknown": "purple",
+}
 ACTIVE = 'max by (namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running"}) == 1'
 
 
@@ -58,7 +66,9 @@ def _requested(resource: str, selector: str = 'node!=""', by: str = "") -> str:
 
 def _phases(selector: str) -> Panel:
     phases = f"sum by (phase) (kube_pod_status_phase{{{selector}}})"
-    return graph("Pods by phase", {"{{phase}}": phases}, stacked=True)
+    # An empty phase would draw its line on top of the stack.
+    panel = graph("Pods by phase", {"{{phase}}": phases}, stacked=True, colors=PHASE_COLORS)
+    return panel.line_width(0).fill_opacity(70).show_points(VisibilityMode.NEVER)
 
 
 def cluster() -> Dashboard:
@@ -82,8 +92,8 @@ def cluster() -> Dashboard:
         ),
     ]
     problems = [
-        table("Firing alerts", labels, {"Alerts": firing}),
-        table("Scrape targets", ("job",), targets, steps={"Down": NONE_IS_GOOD}),
+        [table("Firing alerts", labels, {"Alerts": firing})],
+        [table("Scrape targets", ("job",), targets, steps={"Down": NONE_IS_GOOD})],
     ]
     by_namespace = "{{namespace}}"
     pods = [
@@ -102,7 +112,7 @@ def cluster() -> Dashboard:
         graph("Retries", {"{{name}}": top(retries)}, "ops"),
     ]
     sections = {
-        "Health": [health, problems],
+        "Health": [health, *problems],
         "Pods": [pods],
         "Controllers": [controllers],
         "Components": [process('job!=""', "job")],
@@ -146,12 +156,18 @@ def _workload_health() -> list[list[Panel]]:
     ]
     failed = f'max by (namespace, job_name) (kube_job_failed{{condition="true",{NAMESPACE}}}) == 1'
     reasons = {"Containers": f"sum by (namespace, pod, reason) ({waiting})"}
-    problems = [
-        table("Waiting containers", ("namespace", "pod", "reason"), reasons),
-        table("Restarts in the time range", ("namespace", "pod"), {"Restarts": f"{restarted} > 0"}),
-        table("Failed Jobs", ("namespace", "job_name"), {"Failed": failed}),
+    jobs = table("Failed Jobs", ("namespace", "job_name"), {"Failed": failed})
+    return [
+        summary,
+        replicas[:2],
+        [*replicas[2:], jobs],
+        [table("Waiting containers", ("namespace", "pod", "reason"), reasons)],
+        [
+            table(
+                "Restarts in the time range", ("namespace", "pod"), {"Restarts": f"{restarted} > 0"}
+            )
+        ],
     ]
-    return [summary, replicas, problems]
 
 
 def workloads() -> Dashboard:

@@ -20,6 +20,9 @@ from tests.support.prometheus import dashboards
 
 UNITS = {getattr(units, name) for name in units.__annotations__}
 COLUMNS = 24
+GRID_PX = 1366 - 300 - 32
+"""A small laptop's screen, without Grafana's menu and margins."""
+PANEL_MARGIN_PX, DEFAULT_COLUMN_PX = 20, 150
 hints_of = cache(get_type_hints)
 
 
@@ -81,6 +84,29 @@ def panel_problems(panel: dict) -> Iterator[str]:
         yield "another data source"
     if any(re.search(r"\b(or(?! 0 \*)|vector|absent)\b", query["expr"]) for query in queries):
         yield "a query that hides a missing metric"
+    if any("by (phase)" in query["expr"] for query in queries):
+        colors = {name: each["fixedColor"] for name, each in overridden(panel, "color").items()}
+        if (colors.get("Running"), colors.get("Failed"), len({*colors.values()})) != (
+            "green",
+            "red",
+            5,
+        ):
+            yield "a phase without a color of its own"
+    if panel["type"] == "table":
+        widths = overridden(panel, "custom.minWidth") | overridden(panel, "custom.width")
+        names = panel["transformations"][-1]["options"]["renameByName"].values()
+        needed = PANEL_MARGIN_PX + sum(widths.get(each, DEFAULT_COLUMN_PX) for each in names)
+        if needed > GRID_PX * panel["gridPos"]["w"] / COLUMNS:
+            yield f"a hidden column in {panel['title']}"
+
+
+def overridden(panel: dict, option: str) -> dict[str, Any]:
+    return {
+        each["matcher"]["options"]: item["value"]
+        for each in panel["fieldConfig"]["overrides"]
+        for item in each["properties"]
+        if item["id"] == option
+    }
 
 
 @pytest.mark.parametrize("name", dashboards())
