@@ -5,7 +5,8 @@ import random
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final
 
-from pybernetes.api.networking_v1 import Ingress
+from pybernetes.api.apps_v1 import ReplicaSet
+from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import Listed, ObjectsClient
 from pybernetes.client.reflector import List
@@ -17,6 +18,7 @@ from .core.model import Model
 APPLY_BATCH_SIZE: Final = 500
 """Applying a list yields to other tasks after this many objects."""
 
+_NUMEROUS: Final = (Pod, ReplicaSet, Event, Node)
 _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Gone)
 
 
@@ -36,7 +38,7 @@ class Reader(Informer[Any]):
             kind,
             namespace=namespace,
             field_selector=FIELD_SELECTORS.get(kind, ""),
-            managed_fields=kind is Ingress,  # they tell which controller serves it
+            managed_fields=kind not in _NUMEROUS,  # they tell which controller manages an object
             rng=random.Random(),
         )
         self.is_readable = False

@@ -1,22 +1,21 @@
-"""Finds the objects of any kind that have a name."""
+"""Finds objects of any kind: by name, or as the rules request them."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import ClassVar, Final, cast
+from typing import Any, ClassVar, Final
 
 import msgspec
 
 from pybernetes.api.core_v1 import ConfigMap, PersistentVolumeClaim, Secret, Service, ServiceAccount
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.client.kinds import Kind
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
 from .core.findings import Finding, Ref, resource_name
 from .core.inquiry import abbreviate, pluralize
-from .core.snapshot import BY_RESOURCE
+from .core.snapshot import BY_RESOURCE, LOOKUPS_MAX, Lookup, Snapshot
 from .evidence import FORBIDDEN, Gap
 from .reading import run_concurrently
 
@@ -33,6 +32,80 @@ class _Metadata(msgspec.Struct, frozen=True):
 
     metadata_only: ClassVar[bool] = True
     metadata: ObjectMeta = ObjectMeta()
+
+
+def _metadata_of(resource: Resource) -> type[Any]:
+    return msgspec.defstruct("Named", [], bases=(_Metadata,), namespace={"resource": resource})
+
+
+class Lookups:
+    """Reads what the rules ask for. An error is recorded as a gap."""
+
+    def __init__(self, client: ObjectsClient, snapshot: Snapshot) -> None:
+        self.gaps: set[Gap] = set()
+        self.listed: set[str] = set()
+        """The resources that were listed in the whole cluster."""
+        self._client = client
+        self._snapshot = snapshot
+        self._served: list[Resource] = []
+
+    async def diagnose(self, run: Callable[[], list[Finding]]) -> list[Finding]:
+        """Run the rules until they ask for nothing new. Raises ApiError."""
+        lookups, findings = self._snapshot.lookups, run()
+        while pending := [each for each, result in lookups.items() if result is None]:
+            if not self._served:
+                served = await self._client.preferred_resources()
+                self._served = [each.resource for each in served if "watch" in each.verbs]
+            await run_concurrently(map(self._answer, pending))
+            if any(lookups[each] for each in pending):
+                findings = run()
+        if len(lookups) == LOOKUPS_MAX:
+            self.gaps.add(Gap("managers", f"only {LOOKUPS_MAX} related objects are read"))
+        return findings
+
+    async def _answer(self, lookup: Lookup) -> None:
+        found: dict[Ref, Json] = {}
+
+        async def read(resource: Resource) -> None:
+            try:
+                for tree in await self._read(resource, lookup):
+                    meta = tree["metadata"]
+                    found[Ref.to(resource, meta.get("namespace", ""), meta["name"])] = tree
+            except errors.NotFound:
+                return
+            except errors.ApiError as error:
+                is_search = lookup.dependents_of and isinstance(error, errors.Forbidden)
+                what = "custom resources" if is_search else resource_name(resource)
+                self.gaps.add(Gap.of(what, error))
+
+        await run_concurrently(read(each) for each in self._served if _concerns(lookup, each))
+        self._snapshot.lookups[lookup] = dict(sorted(found.items()))
+
+    async def _read(self, resource: Resource, lookup: Lookup) -> Sequence[Json]:
+        client, ref = self._client, Ref.to(resource, lookup.ref.namespace, lookup.ref.name)
+        if lookup.dependents_of:
+            return [
+                await client.get_raw(resource, each.metadata.name, ref.namespace)
+                for each in (await client.list(_metadata_of(resource), ref.namespace)).items
+                if any(x.uid == lookup.dependents_of for x in each.metadata.owner_references)
+            ]
+        if ref.name:
+            return [await client.get_raw(resource, ref.name, ref.namespace)]
+        if lookup.metadata_only:
+            items = (await client.list(_metadata_of(resource), ref.namespace)).items
+            trees: Sequence[Json] = msgspec.to_builtins(items)
+        else:
+            trees = await client.list_raw(resource, ref.namespace)
+        self.listed.update(() if ref.namespace else [ref.resource])
+        return trees
+
+
+def _concerns(lookup: Lookup, resource: Resource) -> bool:
+    if lookup.dependents_of:
+        is_custom = "." in resource.group and not resource.group.endswith(".k8s.io")
+        return is_custom and resource.namespaced
+    singular = f"{resource.kind.lower()}.{resource.group}".rstrip(".")
+    return lookup.ref.resource in (resource_name(resource), singular)
 
 
 async def get(client: ObjectsClient, resource: Resource, name: str, namespace: str) -> Json:
@@ -84,11 +157,8 @@ async def namespaces_with(
     found: set[str] = set()
 
     async def search(resource: Resource) -> None:
-        kind = msgspec.defstruct("Named", [], bases=(_Metadata,), namespace={"resource": resource})
         with suppress(errors.ApiError):
-            page = await client.list(
-                cast("type[Kind]", kind), field_selector=f"metadata.name={name}"
-            )
+            page = await client.list(_metadata_of(resource), field_selector=f"metadata.name={name}")
             found.update(each.metadata.namespace for each in page.items)
 
     if resources is None:

@@ -23,6 +23,7 @@ from pybernetes.tasks import TaskGroup
 
 from .core import dns, gateway_objects, ingress_problems
 from .core.findings import Ref, resource_name
+from .core.node_fit import lacks_resources
 from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
 from .evidence import FORBIDDEN, Gap
 from .secrets import read_secrets
@@ -131,6 +132,10 @@ class Reader:
         if not any(each in self._read_in for each in NAMESPACED):
             raise self._failures[Pod]
 
+    def resources(self) -> set[str]:
+        """Return the resources that were listed, in at least one namespace."""
+        return {resource_name(each.resource) for each in self._read_in}
+
     def gaps(self) -> list[Gap]:
         """Return the resources that were not read, or only in some namespaces."""
         gap_list = []
@@ -176,7 +181,7 @@ class Reader:
     async def _nodes(self, names: set[str]) -> None:
         """Read the nodes of the given pods.
 
-        For an unscheduled pod, read all nodes if there are few.
+        For an unscheduled pod, read all nodes if there are few, and the pods that may fill them.
         """
         if "" in names:
             with self._reading(Node):
@@ -188,6 +193,8 @@ class Reader:
                             break
                     else:
                         self.snapshot.mark_read(Node)
+                        if any(map(lacks_resources, self.snapshot.pods_on(""))):
+                            await self._list_everywhere(Pod)
                         return
         await self._get(Node, names - {""})
 

@@ -1,8 +1,9 @@
 """Runs a complete diagnosis, for `pybernetes why` and a failed `pyb.wait`."""
 
-from collections.abc import Iterator, Mapping
+import textwrap
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -17,9 +18,15 @@ from .core import diagnose, findings
 from .core.findings import Finding, Ref
 from .core.snapshot import BY_RESOURCE
 from .evidence import Addresses, Gap
-from .lookup import get, with_namesakes
+from .lookup import Lookups, get, with_namesakes
 from .reading import Reader
 from .webhooks import read_failures
+
+LINE_CHARS: Final = 100
+NOT_COVERED: Final = (
+    "This does not cover other resources, problems that have just begun, or errors inside"
+    " applications."
+)
 
 
 class Report(NamedTuple):
@@ -27,6 +34,8 @@ class Report(NamedTuple):
 
     findings: list[Finding]
     gaps: list[Gap]
+    checked: Sequence[str] = ()
+    """The resources whose objects were examined."""
 
 
 async def of_cluster(connection: Connection, addresses: Addresses, namespace: str = "") -> Report:
@@ -40,8 +49,12 @@ async def of_cluster(connection: Connection, addresses: Addresses, namespace: st
             await connection.client.get(Namespace, namespace)  # raises NotFound
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
     snapshot.webhook_failures = await read_failures(connection.client)
-    findings = diagnose.everything(snapshot, cluster_clock().now(), namespace)
-    return await _with_evidence(connection, findings, gaps)
+    lookups = Lookups(connection.client, snapshot)
+    findings = await lookups.diagnose(
+        lambda: diagnose.everything(snapshot, cluster_clock().now(), namespace)
+    )
+    checked = reader.resources() | lookups.listed
+    return await _with_evidence(connection, findings, gaps + sorted(lookups.gaps), checked)
 
 
 async def of_object(
@@ -67,16 +80,29 @@ async def of_objects(
     if scope := max(x.name if x.resource == "namespaces" else x.namespace for x in objects):
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
     snapshot.webhook_failures = await read_failures(connection.client)
-    findings = diagnose.explain_all(snapshot, objects, cluster_clock().now())
-    return await _with_evidence(connection, findings, gaps)
+    lookups, now = Lookups(connection.client, snapshot), cluster_clock().now()
+    findings = await lookups.diagnose(lambda: diagnose.explain_all(snapshot, objects, now))
+    checked = diagnose.examined(snapshot, objects, now)
+    if any(each.resource == "namespaces" for each in objects):
+        checked |= reader.resources()
+    elif all(each.what != "events" for each in gaps):
+        checked.add("events")
+    return await _with_evidence(connection, findings, gaps + sorted(lookups.gaps), checked)
 
 
 async def _with_evidence(
-    connection: Connection, findings: list[Finding], gaps: list[Gap]
+    connection: Connection, findings: list[Finding], gaps: list[Gap], checked: Collection[str]
 ) -> Report:
     findings = await with_namesakes(connection.client, findings)
     findings, unread_logs = await evidence.with_logs(connection.rest, findings)
-    return Report(findings, gaps + unread_logs)
+    return Report(findings, gaps + unread_logs, sorted(checked))
+
+
+def no_findings(report: Report, subject: str) -> str:
+    """Return the paragraph that says what was checked in vain."""
+    checked = ", ".join(dict.fromkeys(each.partition(".")[0] for each in report.checked))
+    scope = textwrap.fill(findings.printable(f"Checked: {checked}."), LINE_CHARS)
+    return "\n".join([findings.printable(f"No findings for {subject}."), scope, NOT_COVERED])
 
 
 def blocks(report: Report) -> Iterator[str]:

@@ -11,6 +11,8 @@ from pybernetes.diagnosis.core.snapshot import BY_KIND, KINDS, Snapshot
 from pybernetes.machinery import owners, timestamps
 from pybernetes.machinery.resource import Json
 
+from .advice import checked
+
 NOW: Final = datetime(2026, 1, 2, tzinfo=UTC)
 OLD_S: Final = 3_600
 CREATED: Final = "2026-01-01T00:00:00Z"
@@ -92,12 +94,17 @@ class Scene:
             (self.snapshot.mark_unreadable if is_unreadable else self.snapshot.mark_read)(kind)
 
     def everything(self, namespace: str = "", later: float = 0) -> list[Finding]:
-        """Diagnose the cluster."""
-        return diagnose.everything(self.snapshot, NOW + timedelta(seconds=later), namespace)
+        """Diagnose the cluster. Like the next two methods, it checks the advice."""
+        now = NOW + timedelta(seconds=later)
+        return checked(self.snapshot, lambda each: diagnose.everything(each, now, namespace))
 
     def explain(self, obj: Any) -> list[Finding]:
         """Diagnose one object."""
-        return diagnose.explain(self.snapshot, Ref.of(obj), NOW)
+        return checked(self.snapshot, lambda each: diagnose.explain(each, Ref.of(obj), NOW))
+
+    def explain_other(self, ref: Ref, obj: Json) -> list[Finding]:
+        """Diagnose one object of any kind."""
+        return checked(self.snapshot, lambda each: diagnose.explain_other(each, ref, obj, NOW))
 
     def add(
         self,

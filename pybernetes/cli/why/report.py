@@ -2,14 +2,16 @@
 
 import argparse
 import asyncio
+from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from functools import partial
 
+import msgspec
 import orjson
 from google.protobuf.json_format import MessageToDict
 
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.connection import Connection, connection_to, open_connection
 from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.client.resources import UnknownResource
@@ -20,12 +22,13 @@ from pybernetes.component.trust import TlsFiles
 from pybernetes.diagnosis import evidence, lookup, report
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, reworded, to_json
 from pybernetes.diagnosis.core.inquiry import abbreviate
+from pybernetes.diagnosis.core.node_fit import RESIZE
 from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.doctor import pasting
-from pybernetes.operations.doctor.findings import of_host, with_hint
+from pybernetes.operations.doctor.findings import moved_ports, of_host, with_hint
 from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
 
 from ..arguments import control_plane
@@ -83,7 +86,7 @@ async def _unreachable(
         error = error if isinstance(cause, errors.Forbidden) else cause
     is_store = error.message == errors.NO_QUORUM or "[-]etcd failed" in error.message
     reason = "it cannot reach a quorum of the store" if is_store else error
-    findings, gaps = await _of_machines(spec)
+    findings, gaps, _ = await _of_machines(spec)
     causes = [*(each.summary for each in findings), *(each.reason for each in gaps)]
     return " ".join(
         [f"the API server at {connection.access.url} is not available: {reason}.", *causes]
@@ -103,7 +106,7 @@ async def _of_machines(spec: ClusterSpec | None) -> Report:
             "ControlPlaneDown",
             problem,
             (Ref.to(Node.resource, "", name),),
-            next=listing.ADVICE,
+            steps=(listing.ADVICE,),
         )
         for name, problem in listing.problems(machines).items()
     ]
@@ -163,17 +166,19 @@ class _Reporter:
                     diagnosis = Report([], [Gap.of("API server", error)])
                     return await self._output(diagnosis, "", await self._scheduler())
             raise
-        reply = None
-        for ref in objects:
+        reply, notes = None, list[str]()
+        for ref, tree in objects.items():
             if ref.resource == "nodes":
                 diagnosis = await self._with_machines(diagnosis, ref)
+            elif ref.resource == "services" and self._spec:
+                notes += moved_ports(self._spec, msgspec.convert(tree, Service))
             elif ref.resource == "pods":
                 try:
                     reply = await self._scheduler()
                 except errors.ApiError as error:
                     gaps.append(Gap.of("scheduler", error))
-        diagnosis = Report(diagnosis.findings, diagnosis.gaps + gaps)
-        return await self._output(diagnosis, ", ".join(map(str, objects)), reply)
+        diagnosis = diagnosis._replace(gaps=diagnosis.gaps + gaps)
+        return await self._output(diagnosis, ", ".join(map(str, objects)), reply, notes)
 
     async def _find(self, kind: str) -> tuple[dict[Ref, Json], list[Gap]]:
         """Return at least one object. Raises ApiError, ClusterError."""
@@ -197,9 +202,9 @@ class _Reporter:
             raise ClusterError(printable(f'{ref.resource} "{name}" not found{where}')) from error
 
     async def _with_machines(self, diagnosis: Report, node: Ref | None = None) -> Report:
-        findings, gaps = await _of_machines(self._spec)
+        findings, gaps, _ = await _of_machines(self._spec)
         findings = [each for each in findings if node in (None, each.chain[0])]
-        return Report(findings + diagnosis.findings, diagnosis.gaps + gaps)
+        return Report(findings + diagnosis.findings, diagnosis.gaps + gaps, diagnosis.checked)
 
     async def pod_on(self, node: str) -> str:
         try:
@@ -217,7 +222,11 @@ class _Reporter:
         )
 
     async def _output(
-        self, diagnosis: Report, subject: str, reply: ExplainReply | None = None
+        self,
+        diagnosis: Report,
+        subject: str,
+        reply: ExplainReply | None = None,
+        notes: Sequence[str] = (),
     ) -> str:
         if (spec := self._spec) and not data_dirs.is_in_docker(spec.data_dir):
             client = self._connection.client
@@ -226,16 +235,14 @@ class _Reporter:
         if spec:
             select = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))
             diagnosis = diagnosis._replace(findings=reworded(diagnosis.findings, select))
-        kubectl = _kubectl(self._arguments, spec)
-        findings = [
-            replace(each, next=pasting.with_program(pasting.with_kubectl(each.next, kubectl)))
-            for each in diagnosis.findings
-        ]
+        findings = [replace(x, steps=self._pastable(x.steps)) for x in diagnosis.findings]
         diagnosis = diagnosis._replace(findings=findings)
         if self._arguments.json:
             tree: Json = {
                 "findings": [to_json(each) for each in diagnosis.findings],
                 "unchecked": [each._asdict() for each in diagnosis.gaps],
+                "checked": diagnosis.checked,
+                "notes": notes,
             }
             if reply is not None:
                 tree["scheduler"] = MessageToDict(reply, always_print_fields_with_no_presence=True)
@@ -244,9 +251,19 @@ class _Reporter:
         if reply is not None:
             lines = scheduling.lines(f"{self._namespace}/{self._name}", reply)
             first.append("\n".join(map(printable, lines)))
-        elif not diagnosis.findings:
-            first.append(printable(f"No problems found in {subject}."))
-        return "\n\n".join([*first, *report.blocks(diagnosis)])
+        if subject and not diagnosis.findings:
+            first.append(report.no_findings(diagnosis, subject))
+        last = ["\n".join(printable(f"Note: {each}") for each in notes)] if notes else []
+        return "\n\n".join([*first, *report.blocks(diagnosis), *last])
+
+    def _pastable(self, steps: Sequence[str]) -> tuple[str, ...]:
+        """Return the steps that apply to this cluster, with commands for the user's shell."""
+        spec, kubectl = self._spec, _kubectl(self._arguments, self._spec)
+        return tuple(
+            pasting.with_program(pasting.with_kubectl(each, kubectl))
+            for each in steps
+            if RESIZE not in each or (spec and not spec.machine)
+        )
 
 
 def _kubectl(arguments: argparse.Namespace, spec: ClusterSpec | None) -> list[str]:

@@ -3,7 +3,7 @@
 import { watch } from "./connection.js";
 import { h, render } from "./dom.js";
 import { count, number } from "./format.js";
-import { findingCard, note, showFailureIn, stateIcon, unreadableNote } from "./parts.js";
+import { findingCard, note, showFailureIn, unreadableNote } from "./parts.js";
 import { namespace, url } from "./urls.js";
 
 /** @import { Health, Tally } from "./protocol.js" */
@@ -15,6 +15,10 @@ const TILES = [
   ["pods", "Pods", ["list", "pods"]],
   ["services", "Services", ["list", "services"]],
 ];
+
+const CHECKED =
+  "Checked: pods, workloads, HPAs, Services, Ingresses, routes, NetworkPolicies, PVCs, nodes and their events." +
+  " This does not cover other resources, problems that have just begun, or errors inside applications.";
 
 /**
  * @param {string} label
@@ -46,10 +50,9 @@ function content({ counts, failing, findings, more, unreadable }) {
     h(
       "p",
       { class: total ? "verdict" : "verdict empty", role: "status" },
-      total
-        ? `${count(total, "problem")} in ${scope}, worst first`
-        : [stateIcon("ok"), ` No problems found in ${scope}.`],
+      total ? `${count(total, "problem")} in ${scope}, worst first` : `No findings for ${scope}.`,
     ),
+    !total && note(CHECKED),
     findings.map(findingCard),
     more > 0 && note(`${number(more)} more are not shown. Select a namespace, or run pybernetes why.`),
     unreadableNote(unreadable),

@@ -136,7 +136,8 @@ function chainLink(object) {
  * A diagnosis: the cause, the objects that lead to it, the evidence and the next step.
  * @param {Finding} finding
  */
-export function findingCard({ severity, reason, summary, chain, count: affected, evidence, log, next }) {
+export function findingCard(finding) {
+  const { severity, reason, summary, chain, count: affected, evidence, log, next, alternatives } = finding;
   const [{ resource, namespace, name }] = chain;
   const scope = [
     namespace && `namespace ${namespace}`,
@@ -162,6 +163,7 @@ export function findingCard({ severity, reason, summary, chain, count: affected,
       ),
     log.length > 0 && h("pre", {}, logStyler()(log.join("\n"))),
     next && h("div", { class: "next" }, h("strong", {}, "Next step: "), withCode(next)),
+    alternatives.map((step) => h("div", { class: "next" }, h("strong", {}, "Or: "), withCode(step))),
   );
 }
 

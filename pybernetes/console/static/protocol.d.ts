@@ -55,6 +55,8 @@ export interface Finding {
   /** The last lines of the container's log, if they are evidence. */
   log: string[];
   next: string;
+  /** Further steps. Those that delete or interrupt something come last. */
+  alternatives: string[];
 }
 
 export interface Kind {

@@ -8,10 +8,10 @@ from pybernetes.api.admissionregistration_v1 import ValidatingAdmissionPolicy
 from pybernetes.api.core_v1 import ResourceQuota, ServiceAccount
 from pybernetes.api.scheduling_v1 import PriorityClass
 
-from . import changes, webhooks
-from .findings import Ref, command, kubectl
+from . import changes, steps, webhooks
+from .findings import Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry
-from .snapshot import controller_reference
+from .steps import Steps
 
 _CLAIM: Final = re.compile(r"^Create Claim |failed to create PVC ")
 _QUOTA: Final = re.compile(r"(exceeded|failed) quota: ([^\s,:]+)")
@@ -22,26 +22,19 @@ _POD_SECURITY: Final = re.compile(r'violates PodSecurity "([^"]+)"')
 _ACCOUNT: Final = re.compile(r"error looking up service account [^/]+/([^\s:]+)")
 _PRIORITY: Final = re.compile(r"no PriorityClass with name (\S+) was found")
 _LIMIT_RANGE: Final = re.compile(r"usage per (?:Container|Pod|PersistentVolumeClaim) is")
-_WEBHOOKS: Final = command(
-    "", ["get", "validatingwebhookconfigurations,mutatingwebhookconfigurations"]
-)
+_WEBHOOKS: Final = "validatingwebhookconfigurations,mutatingwebhookconfigurations"
 
 
 def refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> Cause:
     """Return the cause that a workload's FailedCreate message names."""
     ref, top, namespace = Ref.of(workload), inquiry.top(workload), workload.metadata.namespace
 
-    def change(advice: str) -> str:
-        if (
-            _CLAIM.search(message)
-            and ref.kind == "StatefulSet"
-            and not controller_reference(workload)
-        ):
-            advice = "Correct volumeClaimTemplates; the pods keep running"
-            return changes.recreate(workload, advice, "--cascade=orphan")
+    def change(advice: str) -> Steps:
+        if _CLAIM.search(message) and ref.kind == "StatefulSet":
+            return changes.recreate(workload, "Correct volumeClaimTemplates")
         return changes.step(inquiry, workload, advice)
 
-    def cause(reason: str, summary: str, step: str, *root: Ref) -> Cause:
+    def cause(reason: str, summary: str, step: Steps, *root: Ref) -> Cause:
         return Cause(reason, summary, (ref, *root), [message], step, due=since + APPLY_GRACE)
 
     if match := _DENIAL.search(message):
@@ -51,7 +44,9 @@ def refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> C
         )
     if match := _UNREACHABLE.search(message):
         summary = webhooks.summary_for(match[1])
-        step = f"Repair the webhook's server, or remove its configuration: {_WEBHOOKS}"
+        step = steps.get(
+            "Repair the webhook's server, which its configuration names", "", _WEBHOOKS
+        )
         return cause("WebhookUnreachable", summary, step)._replace(is_shared=True)
     if match := _POLICY.search(message):
         root = Ref.to(ValidatingAdmissionPolicy.resource, "", match[1])
@@ -65,22 +60,22 @@ def refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> C
             summary = f"{root.title} requires resource requests or limits that are not set."
             step = change("Set the missing requests or limits in the pod template")
             return cause("QuotaRequiresResources", summary, step, root)
-        step = f"Request fewer resources, or raise the quota: {kubectl('edit', root)}"
+        step = steps.kubectl("Request fewer resources, or raise the quota", "edit", root)
         return cause("QuotaExceeded", f'ResourceQuota "{root.name}" is exceeded.', step, root)
     if match := _POD_SECURITY.search(message):
-        step = change("Change the namespace's level, or correct the pods' securityContext")
+        step = change("Correct the pods' securityContext, unless the namespace's level is wrong")
         summary = f'The pods of {top.title} violate PodSecurity "{match[1]}".'
         return cause("PodSecurityDenied", summary, step)
     if match := _ACCOUNT.search(message):
         root = Ref.to(ServiceAccount.resource, namespace, match[1])
-        create = command(namespace, ["create", "serviceaccount", root.name])
         summary = f'ServiceAccount "{root.name}" does not exist.'
-        step = f"Correct serviceAccountName, or create the ServiceAccount: {create}"
+        advice = "Correct serviceAccountName, or create the ServiceAccount"
+        step = steps.create(advice, namespace, "serviceaccount", root.name)
         return cause("ServiceAccountNotFound", summary, step, root)
     if match := _PRIORITY.search(message):
         root = Ref.to(PriorityClass.resource, "", match[1])
         summary = f'PriorityClass "{root.name}" does not exist.'
-        step = change("Create the PriorityClass, or correct priorityClassName")
+        step = steps.say("Create the PriorityClass") + change("Correct priorityClassName")
         return cause("PriorityClassNotFound", summary, step, root)
     if _LIMIT_RANGE.search(message):
         step = change("Set requests and limits within the allowed range")

@@ -7,7 +7,8 @@ from typing import Any, Final
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import Pod, PodSpec
 
-from .findings import WARNING, Ref, kubectl
+from . import steps
+from .findings import WARNING, Ref
 from .inquiry import (
     APPLY_GRACE,
     CONTROLLER_GRACE,
@@ -40,7 +41,7 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
     able, active = condition(hpa, "AbleToScale"), condition(hpa, "ScalingActive")
     if target and workload is None and inquiry.snapshot.is_absent(target):
         summary = f"{target.title}, the target of an HPA, does not exist."
-        step = f"Create the {target.kind}, or correct scaleTargetRef: {kubectl('edit', ref)}"
+        step = steps.kubectl(f"Create the {target.kind}, or correct scaleTargetRef", "edit", ref)
         yield Cause("ScaleTargetNotFound", summary, (ref, target), (), step, due=due)
     elif target and workload and (missing := _missing_request(inquiry, hpa, workload)):
         container, resource = missing
@@ -49,8 +50,8 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
             f" {resource} request."
         )
         amount = f"--requests={resource}={'100m' if resource == 'cpu' else '128Mi'}"
-        change = kubectl("set resources", target, "-c", container, amount)
-        step = f"Give the container a {resource} request, for example: {change}"
+        advice = f"Give the container a {resource} request; the amount is an example"
+        step = steps.kubectl(advice, "set resources", target, "-c", container, amount)
         yield Cause("MissingResourceRequest", summary, (ref, target), (), step, WARNING, due)
     elif able is not None and able.status == "False":
         if not (workload and able.message.endswith("not found")):
@@ -58,14 +59,16 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
                 f'HPA "{ref.name}" cannot scale its target.',
                 last_transition(able) + CONTROLLER_GRACE,
             )
-            step = f"Check the HPA's conditions and events: {kubectl('describe', ref)}"
+            step = steps.kubectl("Check the HPA's conditions and events", "describe", ref)
             yield Cause(able.reason, summary, (ref,), [able.message], step, due=due)
     elif active is not None and active.status == "False" and active.reason != "ScalingDisabled":
         is_resource = active.reason.endswith("ResourceMetric")
         is_early = is_resource and (workload or "missing request" not in active.message)
         due = last_transition(active) + (METRICS_GRACE if is_early else CONTROLLER_GRACE)
         summary, evidence = f'HPA "{ref.name}" cannot read its metrics.', [active.message]
-        step = f"Check the HPA's metrics and the API that serves them: {kubectl('describe', ref)}"
+        step = steps.kubectl(
+            "Check the HPA's metrics and the API that serves them", "describe", ref
+        )
         unless = target if is_resource else None
         yield Cause(active.reason, summary, (ref,), evidence, step, WARNING, due, unless=unless)
 

@@ -1,20 +1,21 @@
-"""Commands that change a pod's spec and make the change take effect.
+"""Steps that replace or delete pods and other objects.
 
-`kubectl edit` alone does that only for some workloads: pods and Jobs are immutable, and several
-controllers keep the pods that they have.
+`kubectl edit` alone changes the pods of only some workloads: pods and Jobs are immutable, and
+several controllers keep the pods that they have.
 """
 
+import json
 import shlex
 from typing import Any, Final
 
-from pybernetes.api.apps_v1 import DaemonSet, Deployment
+from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
 from pybernetes.api.batch_v1 import CronJob, Job
 from pybernetes.api.core_v1 import Pod
-from pybernetes.machinery import names
 
-from .findings import Ref, kubectl
+from . import managers
+from .findings import Ref
 from .inquiry import Inquiry
-from .snapshot import BY_KIND, controller_reference
+from .steps import CONTAINERS, ROLLS_PODS, Step, Steps, about
 
 _JOB_SELECTOR: Final = (
     "selector: null, template: {metadata: {labels:"
@@ -23,49 +24,74 @@ _JOB_SELECTOR: Final = (
 """Removes the fields that the API server generates, and refuses in a new Job."""
 
 
-def step(inquiry: Inquiry, obj: Any, advice: str) -> str:
+def step(inquiry: Inquiry, obj: Any, advice: str) -> Steps:
     """Return the advice, with a command that changes a pod or a workload's pod template."""
-    ref, *below = (*inquiry.owners(obj), Ref.of(obj))
+    ref, *below = (*managers.template_owners(inquiry.snapshot, Ref.of(obj)), Ref.of(obj))
     top = inquiry.snapshot.find(ref)
-    if owner := controller_reference(top):  # it would undo a change
-        resource = f"{owner.kind.lower()}.{owner.api_version.rpartition('/')[0]}"
-        manager = Ref(resource, owner.kind, ref.namespace, owner.name)
-        advice = f"{advice}. {manager.title} manages it"
-        if (owner.api_version, owner.kind) in BY_KIND or names.dns1123_subdomain(resource):
-            return f"{advice}."  # a static pod's Node, or a workload that the caller cannot read
-        return f"{advice}: {kubectl('edit', manager)}"
     if isinstance(top, Pod | Job):
         return recreate(top, advice)
-    edit = kubectl("edit", ref)
-    if isinstance(top, Deployment):
-        resume = f"{advice}, and resume the rollout: {edit} && {kubectl('rollout resume', ref)}"
-        return resume if top.spec.paused else f"{advice}: {edit}"
-    if not below or (isinstance(top, DaemonSet) and top.spec.update_strategy.type != "OnDelete"):
-        return f"{advice}: {edit}"
-    delete = kubectl("delete", below[0], "--ignore-not-found")
-    kind = "Job" if isinstance(top, CronJob) else "pod"
-    return f"{advice}, and delete the old {kind}: {edit} && {delete}"
+    field = ("spec", "jobTemplate") if isinstance(top, CronJob) else CONTAINERS
+    command, harm = about("edit", ref), ""
+    strategy = top.spec.update_strategy.type if isinstance(top, DaemonSet | StatefulSet) else None
+    if isinstance(top, Deployment) or strategy not in (None, "OnDelete"):
+        harm = ROLLS_PODS.format(kind=ref.kind)
+    if isinstance(top, Deployment) and top.spec.paused:
+        advice += ", and resume the rollout"
+        command += f" && {about('rollout resume', ref)}"
+    elif below and (not harm or isinstance(top, StatefulSet)):  # which waits for a broken pod
+        command += f" && {about('delete', below[0], '--ignore-not-found')}"
+        harm = " and ".join(filter(None, (_deletes(below[0]), harm)))
+    return (Step(advice, command, ref, field, harm),)
 
 
-def recreate(obj: Any, advice: str, *flags: str) -> str:
+def recreate(obj: Any, advice: str) -> Steps:
     """Return the advice, with a command that replaces an object by an edited copy.
 
     `sh -x` prints the name of the copy, which remains in case the API server rejects it.
     """
-    ref, unset = Ref.of(obj), ""
-    if isinstance(obj, Job) and not obj.spec.manual_selector:
+    ref, unset, flags = Ref.of(obj), "", ""
+    field, harm = CONTAINERS, f"{_deletes(ref)}, and creates it again"
+    if isinstance(obj, StatefulSet):
+        field, flags = ("spec", "volumeClaimTemplates"), " --cascade=orphan"
+        harm += "; its pods keep running"
+    elif isinstance(obj, Pod):
+        field, harm = ("spec", "containers"), f"{harm}, without anything that it owns"
+        unset = "ephemeralContainers: null" if obj.spec.ephemeral_containers else ""
+        if any(each.empty_dir or each.ephemeral for each in obj.spec.volumes):
+            harm += " or has in ephemeral volumes"
+    elif not obj.spec.manual_selector:
         unset = _JOB_SELECTOR
-    elif isinstance(obj, Pod) and obj.spec.ephemeral_containers:
-        unset = "ephemeralContainers: null"
-    patch = f'{kubectl("patch", ref)} --dry-run=client -p "spec: {{{unset}}}"'
+    patch = f'{about("patch", ref)} --dry-run=client -p "spec: {{{unset}}}"'
     script = (
         "f=$(mktemp)",
-        f'{patch if unset else kubectl("get", ref)} -o yaml >"$f"',
+        f'{patch if unset else about("get", ref)} -o yaml >"$f"',
         '${KUBE_EDITOR:-${EDITOR:-vi}} "$f"',
-        " ".join(("kubectl replace --force", *flags, '-f "$f"')),
+        f'kubectl replace --force{flags} -f "$f"',
     )
-    volumes = obj.spec.volumes if isinstance(obj, Pod) else ()
-    has_ephemeral = any(each.empty_dir or each.ephemeral for each in volumes)
-    loss = ", and empties its ephemeral volumes" if has_ephemeral else ""
-    command = shlex.join(("sh", "-exc", "; ".join(script)))
-    return f"{advice}. This recreates the {ref.kind}{loss}: {command}"
+    return (Step(advice, shlex.join(("sh", "-exc", "; ".join(script))), ref, field, harm),)
+
+
+def retry(workload: Any) -> Steps:
+    """Return the step that rolls out a rejected template again."""
+    ref = Ref.of(workload)
+    verbs = ("resume", "restart") if getattr(workload.spec, "paused", False) else ("restart",)
+    command = " && ".join(about(f"rollout {each}", ref) for each in verbs)
+    return (Step("Try it again now", command, ref, CONTAINERS, ROLLS_PODS.format(kind=ref.kind)),)
+
+
+def delete(ref: Ref, advice: str) -> Steps:
+    """Return the advice, with a command that deletes an object."""
+    return (Step(advice, about("delete", ref), harm=_deletes(ref)),)
+
+
+def remove_finalizer(ref: Ref, index: int, name: str) -> Steps:
+    """Return the last resort for a stuck deletion. No controller can add the finalizer again."""
+    path = f"/metadata/finalizers/{index}"
+    patch = [{"op": "test", "path": path, "value": name}, {"op": "remove", "path": path}]
+    command = about("patch", ref, "--type=json", "-p", json.dumps(patch, separators=(",", ":")))
+    advice = "Only if that controller is gone for good, remove the finalizer"
+    return (Step(advice, command, harm=f"deletes {ref.title} without its cleanup"),)
+
+
+def _deletes(ref: Ref) -> str:
+    return f"deletes {ref.title}" + (" with its pods" if ref.kind == "Job" else "")

@@ -17,8 +17,8 @@ from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions, names
 from pybernetes.rules import pod_configuration
 
-from . import changes, probes, tracer
-from .findings import LogRequest, Ref, command, kubectl
+from . import changes, probes, steps, tracer
+from .findings import LogRequest, Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, created, message_of, pluralize
 from .probes import Run
 
@@ -58,7 +58,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
             waiting.message.partition(", but ")[0],
             f"{host_restrictions.WITHOUT_PRIVILEGES}.",
         ]
-        step = f"On the node's host: {restriction.fix}"
+        step = steps.on_host("On the node's host", restriction.fix)
         return Cause("HostRestriction", summary, (Ref.of(run.pod),), evidence, step)
     if waiting is not None and waiting.reason != "CrashLoopBackOff" and waiting.message:
         return _cannot_start(inquiry, run, waiting.reason, waiting.message)
@@ -93,8 +93,8 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     exit_text = f"with code {code}" + (f" ({meaning})" if meaning else "")
     message = strip_escapes(end.message).strip()  # it may be the end of the log
     evidence = [*restarts, *([f"Termination message: {message}"] if message else [])]
-    logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] if is_running else []))
-    step = f"Look for the error in the container's log: {logs}"
+    flags = ["-c", container.name, *(["--previous"] if is_running else [])]
+    step = steps.kubectl("Look for the error in the container's log", "logs", ref, *flags)
     refusal = tracer.find(inquiry, pod, container.name, end.started_at, "TracerLimit")
     if code and refusal:
         evidence.append(f"{refusal[0]}, because {refusal[1].cause}.")
@@ -110,9 +110,11 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     ):
         # Only a Normal event, which is not read, would confirm this.
         evidence.append(f"It may have been killed for failing its probe: {probes.describe(probe)}")
-        step = f"Look for a Killing event: {kubectl('describe', ref)}"
+        step = steps.kubectl("Look for a Killing event", "describe", ref)
     elif code == 0:
-        step = "Keep the container's command running in the foreground, or run it as a Job."
+        step = steps.say(
+            "Keep the container's command running in the foreground, or run it as a Job"
+        )
     summary = f"{run.title} keeps exiting {exit_text}."
     return Cause("CrashLoopBackOff", summary, (ref,), evidence, step, log=log)
 
@@ -131,16 +133,16 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
     root = Ref.to((Secret if is_secret else ConfigMap).resource, pod.metadata.namespace, name)
     if key:
         reason, summary = f"{root.kind}KeyNotFound", f'{root.title} has no key "{key}".'
-        step = f"Correct the reference or, unless the {root.kind} is immutable, add the key: "
-        step += kubectl("edit", root)
+        advice = f"Correct the reference or, unless the {root.kind} is immutable, add the key"
+        step = steps.kubectl(advice, "edit", root, field=("data",))
     else:
         reason, summary = f"{root.kind}NotFound", f"{root.title} does not exist."
         create_args = ["secret", "generic"] if is_secret else ["configmap"]
         values = (f"--from-literal={each}=VALUE" for each in _keys(pod, root) or ["KEY"])
-        create = command(root.namespace, ["create", *create_args, name, *values])
-        step = f"Correct the reference, or create the {root.kind} with your values: {create}"
+        advice = f"Correct the reference, or create the {root.kind} with your values"
+        step = steps.create(advice, root.namespace, *create_args, name, *values)
         if names.dns1123_subdomain(name):  # kubectl could parse it as an option
-            step = "Correct the reference, which is not a valid name."
+            step = steps.say("Correct the reference, which is not a valid name")
     chain = (Ref.of(pod), root)
     return Cause(reason, summary, chain, [message], step, due=created(pod) + APPLY_GRACE)
 
@@ -179,7 +181,7 @@ def needs_root(inquiry: Inquiry, pod: Pod, message: str) -> Cause | None:
         return None
     field, restriction = refusal
     summary = f"{inquiry.subject(pod)} sets {field}, which its rootless node does not support."
-    step = f"Remove {field}, or use a cluster that supports it: {restriction.fix}"
+    step = steps.on_host(f"Remove {field}, or use a cluster that supports it", restriction.fix)
     return Cause("NeedsRoot", summary, (Ref.of(pod),), [restriction.cause], step)
 
 
@@ -190,7 +192,7 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         image = run.container.image
         summary = f'Image "{image}" is not loaded, and its imagePullPolicy is Never.'
         load = shlex.join(("pybernetes", "load", *(["--"] if image.startswith("-") else []), image))
-        step = f"Load it from a file, or from Docker: {load}"
+        step = steps.on_host("Load it from a file, or from Docker", load)
         return Cause(reason, summary, (ref,), [message], step, due=due)
     if reason in _PULL_REASONS:
         secrets = inquiry.warnings(pod, *_LOGIN_EVENTS)[:1]
@@ -200,23 +202,24 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         step = changes.step(inquiry, pod, advice)
         if _RATE_LIMIT.search(message):
             summary = f"{summary.removesuffix('.')}: the registry's rate limit is reached (429)."
-            step = (
+            step = steps.say(
                 "Wait for the retry, load the image from a file or from Docker, or raise the limit"
-                " with imagePullSecrets or with your own login: docker login && pybernetes down"
-                " && pybernetes up --docker-login"
+                " with imagePullSecrets"
             )
+            login = f"docker login && {host_restrictions.RESTART} --docker-login"
+            step += steps.on_host("Pull with your own login", login)
         return Cause("ImagePullBackOff", summary, (ref,), evidence, step, due=due)
     if missing := missing_configuration(pod, message) or needs_root(inquiry, pod, message):
         return missing
     if reason == "ContainerCreating" and message.endswith("credential bundle is not issued yet"):
         return _waits_for_signer(inquiry, pod, message)
     if reason == "ContainerCreating":
-        step = f"Check the volume and its source: {kubectl('describe', ref)}"
+        step = steps.kubectl("Check the volume and its source", "describe", ref)
         summary = f"{inquiry.subject(pod)} cannot mount a volume."
         return Cause("FailedMount", summary, (ref,), [message], step, due=due)
     step = changes.step(inquiry, pod, _start_advice(run, reason, message))
     if _NO_IMAGES.search(message):
-        step = f"Run pods on their images: {host_restrictions.USE_FULL}"
+        step = steps.on_host("Run pods on their images", host_restrictions.USE_FULL)
     return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
 
 
@@ -230,8 +233,8 @@ def _waits_for_signer(inquiry: Inquiry, pod: Pod, message: str) -> Cause:
     }
     names = " or ".join(sorted(signers))
     summary = f"{inquiry.subject(pod)} waits for a certificate from the signer {names}."
-    listing = command(pod.metadata.namespace, ("get", "podcertificaterequests"))
-    step = f"Check that the signer is running, and which request is pending: {listing}"
+    advice = "Check that the signer is running, and which request is pending"
+    step = steps.get(advice, pod.metadata.namespace, "podcertificaterequests")
     due = created(pod) + APPLY_GRACE
     return Cause("FailedMount", summary, (Ref.of(pod),), [message], step, due=due)
 

@@ -29,6 +29,7 @@ from . import (
     gateways,
     ingresses,
     jobs,
+    managers,
     network_policies,
     nodes,
     other,
@@ -84,6 +85,7 @@ def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[F
         item for item in other.sync_errors(inquiry) if namespace in ("", item.chain[0].namespace)
     )
     causes += webhooks.check(inquiry, namespace)
+    causes += () if namespace else other.of_cluster(inquiry)
     located = [
         _LocatedCause(each, (), frozenset())
         if each.is_contained
@@ -134,10 +136,7 @@ def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> lis
         x if x.chain[0] == ref else x.through(ref) for x in webhooks.check(inquiry, about=ref)
     )
     located = [_LocatedCause(item, (), frozenset()) for item in causes]
-    below: dict[Ref, Path] = {}
-    for dependent in snapshot.dependents_of(obj.get("metadata", {}).get("uid", "")):
-        below |= paths.below(inquiry, dependent)
-    for each, path in below.items():
+    for each, path in _below_other(inquiry, obj).items():
         for cause in _examine(inquiry, snapshot.find(each)):
             if cause.reason != "Terminating" or cause.due <= now:
                 located.append(_LocatedCause(cause, (ref, *path), frozenset((ref, *path))))
@@ -157,6 +156,22 @@ def explain_all(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) 
     ]
     findings.sort(key=lambda each: len(each.chain))
     return sorted({(x.reason, x.summary, x.chain[-1]): x for x in findings}.values(), key=_rank)
+
+
+def examined(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> set[str]:
+    """Return the resources of the objects that `explain_all` examines."""
+    inquiry, refs = Inquiry(snapshot, now, is_explaining=True), {*objects}
+    for ref, tree in objects.items():
+        obj = snapshot.find(ref)
+        refs.update(paths.below(inquiry, obj) if obj else _below_other(inquiry, tree))
+    return {each.resource for each in refs}
+
+
+def _below_other(inquiry: Inquiry, obj: Json) -> dict[Ref, Path]:
+    below: dict[Ref, Path] = {}
+    for dependent in inquiry.snapshot.dependents_of(obj.get("metadata", {}).get("uid", "")):
+        below |= paths.below(inquiry, dependent)
+    return below
 
 
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
@@ -239,13 +254,14 @@ def _finding(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
         if (obj := inquiry.snapshot.find(each)) is not None and not inquiry.owners(obj)
     )
     also_affects = [f"It also affects {abbreviate(map(str, others))}."] if others else []
+    steps, managed = managers.choose(inquiry.snapshot, cause.chain[0], cause.next)
     return Finding(
         severity=cause.severity if cause.due <= inquiry.now else WARNING,
         reason=cause.reason,
         summary=cause.summary,
         chain=chain,
-        evidence=(*cause.evidence, *also_affects),
-        next=cause.next,
+        evidence=(*cause.evidence, *managed, *also_affects),
+        steps=tuple(map(str, steps)),
         count=sum(each.kind == cause.chain[0].kind for each in examined),
         wants_log=cause.log,
         also_affects=tuple(others),

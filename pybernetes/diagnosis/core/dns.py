@@ -11,8 +11,8 @@ from pybernetes.services.proxy.core.policy import model, verdicts
 from pybernetes.services.proxy.core.policy.model import EGRESS, Endpoint, Policy
 from pybernetes.services.proxy.core.table import UDP
 
-from . import network_policies
-from .findings import WARNING, Ref, kubectl
+from . import network_policies, steps
+from .findings import WARNING, Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
 
 NAMESPACE, SERVICE, PORT = "kube-system", "kube-dns", 53
@@ -82,7 +82,8 @@ def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     names = abbreviate(each.name.partition("/")[2] for each in isolating)
     evidence = [f"Egress is isolated by {names}, and no rule allows port {PORT} of cluster DNS."]
     summary = f"{root.title} blocks DNS, so its pods cannot resolve names."
-    step, due = f"{ADVICE}: {kubectl('edit', root)}", created(snapshot.find(root)) + APPLY_GRACE
+    step = steps.kubectl(ADVICE, "edit", root)
+    due = created(snapshot.find(root)) + APPLY_GRACE
     yield Cause(
         "NetworkPolicyBlocksDNS", summary, (Ref.of(pod), root), evidence, step, WARNING, due
     )

@@ -1,6 +1,5 @@
 """Findings: a root cause, its evidence and the next step, as values, as JSON and as text."""
 
-import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import ClassVar, Final, Literal, NamedTuple, Protocol
@@ -87,7 +86,8 @@ class Finding:
     chain: tuple[Ref, ...]
     """The causal chain from the affected object to the root cause; never empty."""
     evidence: tuple[str, ...] = ()
-    next: str = ""
+    steps: tuple[str, ...] = ()
+    """What the user can do; those that delete or interrupt something come last."""
     count: int = 1
     """How many pods or objects have this same cause."""
     wants_log: LogRequest | None = None
@@ -95,6 +95,11 @@ class Finding:
     """The last log lines, which the caller fills in from `wants_log` with `dataclasses.replace`."""
     also_affects: tuple[Ref, ...] = ()
     """Further Ingresses, Services and workloads with this cause, which are not in `chain`."""
+
+    @property
+    def next(self) -> str:
+        """The first step; empty if there is none."""
+        return self.steps[0] if self.steps else ""
 
 
 def reworded(findings: Iterable[Finding], change: Callable[[str], str]) -> list[Finding]:
@@ -104,7 +109,7 @@ def reworded(findings: Iterable[Finding], change: Callable[[str], str]) -> list[
             each,
             summary=change(each.summary),
             evidence=tuple(map(change, each.evidence)),
-            next=change(each.next),
+            steps=tuple(map(change, each.steps)),
         )
         for each in findings
     ]
@@ -121,6 +126,7 @@ def to_json(finding: Finding) -> Json:
         "evidence": list(finding.evidence),
         "log": list(finding.log),
         "next": finding.next,
+        "alternatives": list(finding.steps[1:]),
     }
 
 
@@ -133,8 +139,7 @@ def format(finding: Finding) -> str:
     lines += (f"  - {each}" for each in finding.evidence)
     if finding.log:
         lines += ["  Last log lines:", *(f"    | {each}" for each in finding.log)]
-    if finding.next:
-        lines.append(f"  Next: {finding.next}")
+    lines += (f"  {'Or' if index else 'Next'}: {x}" for index, x in enumerate(finding.steps))
     return "\n".join(map(printable, lines))
 
 
@@ -146,17 +151,3 @@ def printable(text: str) -> str:
         each if each.isprintable() else each.encode("unicode_escape").decode()
         for each in text.expandtabs()
     )
-
-
-def kubectl(verb: str, ref: Ref, *arguments: str) -> str:
-    """Return a command about one object, quoted for a shell."""
-    kind = ref.kind.lower() if ref.resource.partition(".")[2] in _BUILT_IN else ref.resource
-    return command(ref.namespace, [*verb.split(), f"{kind}/{ref.name}", *arguments])
-
-
-def command(namespace: str, arguments: Iterable[str]) -> str:
-    """Return a kubectl command, quoted for a shell."""
-    return shlex.join(["kubectl", *(("-n", namespace) if namespace else ()), *arguments])
-
-
-_BUILT_IN: Final = ("", "apps", "batch", "autoscaling", "networking.k8s.io", "storage.k8s.io")

@@ -9,7 +9,8 @@ import msgspec
 
 from pybernetes.api.meta_v1 import Condition
 
-from .findings import WARNING, Ref, command, kubectl
+from . import steps
+from .findings import WARNING, Ref
 from .gateway_objects import GATEWAYS, GatewayObject, entries, gateways_of
 from .inquiry import APPLY_GRACE, Cause, Inquiry, created, last_transition
 
@@ -48,14 +49,14 @@ def _route(inquiry: Inquiry, route: GatewayObject) -> Iterator[Cause]:
     gateways = [Ref(GATEWAYS, "Gateway", *each) for each in dict.fromkeys(gateways_of(route))]
     missing = [each for each in gateways if inquiry.snapshot.is_absent(each)]
     for each in missing:
-        listing = command("", ["get", GATEWAYS, "--all-namespaces"])
-        step = f"Create the Gateway, or correct the route's parentRefs: {listing}"
+        advice = "Create the Gateway, or correct the route's parentRefs"
+        step = steps.get(advice, "", GATEWAYS, "--all-namespaces")
         summary = f"{each.title} does not exist in namespace {each.namespace}."
         due = created(route) + APPLY_GRACE
         yield Cause("GatewayNotFound", summary, (ref, each), (), step, due=due)
     if not parents and not missing:
         summary = f"No Gateway has accepted {ref.title}."
-        step = f"Check its parentRefs, and the Gateway's controller: {kubectl('describe', ref)}"
+        step = steps.kubectl("Check its parentRefs, and the Gateway's controller", "describe", ref)
         due = created(route) + PROGRAMMING_GRACE
         yield Cause("NotAccepted", summary, (ref,), (), step, WARNING, due, unless=ref)
 
@@ -72,11 +73,9 @@ def _faults(obj: GatewayObject, status: Any, subject: str) -> list[Cause]:
         grace = PROGRAMMING_GRACE if each.reason in _IN_PROGRESS else APPLY_GRACE
         due = max(created(obj), last_transition(each)) + grace
         summary = f"Condition {type_} of {subject} is {each.status}."
-        step = f"Correct it, or the object that the message names: {kubectl('edit', ref)}"
+        step = steps.kubectl("Correct it, or the object that the message names", "edit", ref)
         if each.reason == "Pending":
-            step = (
-                f"Check the GatewayClass and its controller: {command('', ['get', 'gatewayclass'])}"
-            )
+            step = steps.get("Check the GatewayClass and its controller", "", "gatewayclass")
         evidence = [each.message] if each.message else []
         causes.append(Cause(each.reason or type_, summary, (ref,), evidence, step, due=due))
     return causes

@@ -9,8 +9,8 @@ from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBa
 from pybernetes.contracts.ingress_annotations import CLASS, NGINX
 from pybernetes.services.proxy.core.routes import ingress as served
 
-from . import ingress_problems, network_policies
-from .findings import ERROR, WARNING, Ref, command, kubectl
+from . import ingress_problems, network_policies, steps
+from .findings import ERROR, WARNING, Ref
 from .inquiry import (
     APPLY_GRACE,
     NAMES_SHOWN,
@@ -59,9 +59,8 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         root = Ref.to(IngressClass.resource, "", name)
         choices = abbreviate([CLASS, *(each.metadata.name for each in classes)])
         summary = f'IngressClass "{name}" does not exist, so no controller serves {ref.title}.'
-        step = (
-            f"Create the class, or set ingressClassName to one of {choices}: {kubectl('edit', ref)}"
-        )
+        advice = f"Create the class, or set ingressClassName to one of {choices}"
+        step = steps.kubectl(advice, "edit", ref)
         yield Cause("IngressClassNotFound", summary, (ref, root), (), step, due=due)
     # Another controller's pods are clients like any other.
     is_builtin = ingress_problems.is_builtin(snapshot, ingress)
@@ -78,7 +77,7 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     yield from (each._replace(due=max(due, each.due)) for each in causes)
     if not ingress.status.load_balancer.ingress:
         summary = f"{ref.title} has no address"
-        step = f"Check the Ingress's events: {kubectl('describe', ref)}"
+        step = steps.kubectl("Check the Ingress's events", "describe", ref)
         if events := inquiry.warnings(ingress, "FailedService", "ControllerUnavailable"):
             evidence = [message_of(events[0])]
             yield Cause(events[0].reason, f"{summary}.", (ref,), evidence, step, due=due)
@@ -97,13 +96,13 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         (ignored if is_harmless else by_reason.setdefault(reason, [])).append(message)
     for reason, messages in by_reason.items():
         problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
-        summary, step = f"{ref.title} {problem}.", f"{advice}: {kubectl('edit', ref)}"
+        summary, step = f"{ref.title} {problem}.", steps.kubectl(advice, "edit", ref)
         shown = messages[:NAMES_SHOWN]
         is_mild = reason in ("Conflict", "DefaultBackendLimited")
         yield Cause(reason, summary, (ref,), shown, step, WARNING if is_mild else ERROR)
     if ignored and inquiry.is_explaining:
         summary = f"{ref.title} has annotations that are ignored."
-        step = f"Remove them if the application works without them: {kubectl('edit', ref)}"
+        step = steps.kubectl("Remove them if the application works without them", "edit", ref)
         yield Cause("IgnoredAnnotation", summary, (ref,), ignored, step, WARNING)
 
 
@@ -119,7 +118,7 @@ def _refuses_localhost(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
             return
         if networks and any(_LOCALHOST in each for each in networks) != admits:
             summary = f"{ref.title} responds with 403 to requests from {_LOCALHOST}."
-            step = f"Change the ranges, unless that is intended: {kubectl('edit', ref)}"
+            step = steps.kubectl("Change the ranges, unless that is intended", "edit", ref)
             yield Cause("SourceRefused", summary, (ref,), [f"{key}: {ranges}"], step, WARNING)
 
 
@@ -141,7 +140,7 @@ def _unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     if events:
         summary = f"{ref.title} referred to a Secret that was missing or unusable."
         evidence = [message_of(events[0]), "The Secret was not read; it may be correct by now."]
-        step = f"Check the Secret: {command(ref.namespace, ['get', 'secrets'])}"
+        step = steps.get("Check the Secret", ref.namespace, "secrets")
         yield Cause("InvalidSecret", summary, (ref,), evidence, step, WARNING)
 
 
@@ -152,8 +151,8 @@ def _backend(
     service = inquiry.snapshot.get(Service, ref.namespace, backend.name)
     if service is None:
         if inquiry.snapshot.is_absent(root):
-            listing = command(ref.namespace, ["get", "services"])
-            step = f"Create the Service, or correct the Ingress's backend: {listing}"
+            advice = "Create the Service, or correct the Ingress's backend"
+            step = steps.get(advice, ref.namespace, "services")
             yield Cause(
                 "ServiceNotFound", f'Service "{root.name}" does not exist.', (ref, root), (), step
             )
@@ -173,7 +172,7 @@ def _backend(
         for service_port in service.spec.ports
     )
     summary = f"An Ingress routes to TCP port {backend_port}, which {root.title} does not have."
-    step = f"Correct the backend's port: {kubectl('edit', ref)}"
+    step = steps.kubectl("Correct the backend's port", "edit", ref)
     yield Cause(
         "ServicePortNotFound",
         summary,

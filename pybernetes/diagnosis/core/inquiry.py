@@ -8,6 +8,7 @@ from pybernetes.api.core_v1 import Event
 
 from .findings import ERROR, WARNING, LogRequest, Object, Ref, Severity
 from .snapshot import Snapshot
+from .steps import Steps
 
 T = TypeVar("T")
 
@@ -43,7 +44,7 @@ class Cause(NamedTuple):
     chain: tuple[Ref, ...]
     """The causal chain from the inspected object to the root cause."""
     evidence: Sequence[str] = ()
-    next: str = ""
+    next: Steps = ()
     severity: Severity = ERROR
     due: datetime = EPOCH
     """The end of the grace period; until then only `explain` reports the cause, as a warning."""
@@ -62,7 +63,7 @@ class Cause(NamedTuple):
         return self._replace(chain=(ref, *self.chain))
 
 
-def waiting(ref: Ref, summary: str, evidence: Iterable[str] = (), next: str = "") -> Cause:
+def waiting(ref: Ref, summary: str, evidence: Iterable[str] = (), next: Steps = ()) -> Cause:
     """Return a Waiting cause, which is reported only if the object has no other cause."""
     return Cause(WAITING, summary, (ref,), tuple(evidence), next, WARNING, unless=ref)
 
@@ -91,7 +92,7 @@ class Inquiry:
         return self.once((obj.metadata.namespace, references), lambda: self._owners(obj))
 
     def top(self, obj: Object) -> Ref:
-        """Return the top-level owner, which a user edits to change `obj`."""
+        """Return the top-level owner, or else the object itself."""
         owners = self.owners(obj)
         return owners[0] if owners else Ref.of(obj)
 

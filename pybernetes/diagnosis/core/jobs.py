@@ -7,8 +7,8 @@ from typing import Any, Final
 from pybernetes.api.batch_v1 import CronJob, Job
 from pybernetes.api.core_v1 import Pod
 
-from . import changes, pods, workloads
-from .findings import WARNING, Ref, kubectl
+from . import changes, pods, steps, workloads
+from .findings import WARNING, Ref
 from .inquiry import (
     Cause,
     Inquiry,
@@ -38,8 +38,9 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
         return
     if job.spec.suspend:
         if inquiry.is_explaining:
-            resume = kubectl("patch", ref, "-p", '{"spec":{"suspend":false}}')
-            yield waiting(ref, f"{ref.title} is suspended.", (), f"Resume the Job: {resume}")
+            patch = '{"spec":{"suspend":false}}'
+            step = steps.kubectl("Resume the Job", "patch", ref, "-p", patch, field=steps.SUSPEND)
+            yield waiting(ref, f"{ref.title} is suspended.", (), step)
         return
     if status.active < _desired_pods(job):
         yield from workloads.refused(inquiry, job)
@@ -56,7 +57,7 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
         if isinstance(each, Pod) and each.metadata.deletion_timestamp is None:
             yield from _sidecars(inquiry, each)
     if inquiry.is_explaining:
-        step = f"Follow the Job's log: {kubectl('logs', ref, '-f')}"
+        step = steps.kubectl("Follow the Job's log", "logs", ref, "-f")
         yield waiting(ref, f"{ref.title} has not finished yet.", [counts], step)
 
 

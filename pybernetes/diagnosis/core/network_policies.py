@@ -15,7 +15,8 @@ from pybernetes.services.proxy.core.policy import model, quota, verdicts
 from pybernetes.services.proxy.core.policy.model import GATEWAY, INGRESS, Policy, Rule
 from pybernetes.services.proxy.core.table import TCP
 
-from .findings import WARNING, Ref, kubectl
+from . import steps
+from .findings import WARNING, Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
 
 
@@ -43,7 +44,7 @@ def too_large(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
         return {each.name: each.error for each in of_namespace(inquiry, ref.namespace)}
 
     if error := inquiry.once((Policy, ref.namespace), errors).get(f"{ref.namespace}/{ref.name}"):
-        step = f"Use fewer peers and ports: {kubectl('edit', ref)}"
+        step = steps.kubectl("Use fewer peers and ports", "edit", ref)
         yield Cause("PolicyTooLarge", f"{ref.title} is too large.", (ref,), [error], step)
 
 
@@ -55,7 +56,9 @@ def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
             yield causes[0].through(Ref.of(service))
             return
         summary = f"{policy.title} blocks all traffic to {Ref.of(service).title}."
-        step = f"Add an ingress rule for the clients and the target port: {kubectl('edit', policy)}"
+        step = steps.kubectl(
+            "Add an ingress rule for the clients and the target port", "edit", policy
+        )
         yield cause._replace(summary=summary, next=step)
 
 
@@ -71,9 +74,8 @@ def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterato
         cause, policy = denial
         summary = f"{policy.title} blocks the Ingress controller from {Ref.of(service).title}."
         peer = f"pods labelled k8s-app={GATEWAY.labels['k8s-app']} in {GATEWAY.namespace}"
-        yield cause._replace(
-            summary=summary, next=f"Allow ingress from {peer}: {kubectl('edit', policy)}"
-        )
+        step = steps.kubectl(f"Allow ingress from {peer}", "edit", policy)
+        yield cause._replace(summary=summary, next=step)
 
 
 def _denial(

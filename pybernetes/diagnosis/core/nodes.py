@@ -7,7 +7,8 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.contracts.node_autoscaling import SCALE_DOWN_STATUS
 from pybernetes.machinery.conditions import is_ready
 
-from .findings import WARNING, Ref, kubectl
+from . import steps
+from .findings import WARNING, Ref
 from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, created, pluralize, waiting
 
 _PRESSURES: Final = {
@@ -30,11 +31,11 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
             pods = inquiry.snapshot.pods_on(ref.name)
             if evicted := sum(pod.status.reason == "Evicted" for pod in pods):
                 evidence.append(f"It has evicted {pluralize(evicted, 'pod')}.")
-            summary, step = f'Node "{ref.name}" {problem}.', f"{advice}: {kubectl('describe', ref)}"
+            summary, step = f'Node "{ref.name}" {problem}.', steps.kubectl(advice, "describe", ref)
             yield Cause(each.type, summary, (ref,), evidence, step, WARNING)
     if inquiry.is_explaining and (status := node.metadata.annotations.get(SCALE_DOWN_STATUS)):
         ref = Ref.of(node)
-        step = f"See its pods and their requests: {kubectl('describe', ref)}"
+        step = steps.kubectl("See its pods and their requests", "describe", ref)
         yield waiting(ref, f'The autoscaler has not removed node "{ref.name}": {status}.', (), step)
 
 
@@ -66,6 +67,6 @@ def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:
     pods = inquiry.snapshot.pods_on(ref.name)
     if count := sum(each.status.phase not in ("Succeeded", "Failed") for each in pods):
         evidence.append(f"It has {pluralize(count, 'pod')}.")
-    step = f"Check the machine and its node agent (kubelet): {kubectl('describe', ref)}"
+    step = steps.kubectl("Check the machine and its node agent (kubelet)", "describe", ref)
     summary, due = f'Node "{ref.name}" is not ready.', created(node) + CONTROLLER_GRACE
     return Cause("NodeNotReady", summary, (ref,), evidence, step, due=due)

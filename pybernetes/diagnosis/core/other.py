@@ -4,17 +4,14 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any, Final
 
-import msgspec
-
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Service
-from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.contracts import webhook_events
 from pybernetes.machinery.resource import Json
 
-from . import deletion
-from .findings import WARNING, Ref, kubectl
+from . import deletion, steps
+from .findings import WARNING, Ref
 from .inquiry import NAMES_SHOWN, Cause, Inquiry, last_seen, message_of, waiting
-from .snapshot import KINDS
+from .snapshot import KINDS, Lookup, metadata_of
 
 EVENT_RECENCY: Final = timedelta(minutes=5)
 SYNC_ERROR_RECENCY: Final = timedelta(minutes=5)
@@ -34,14 +31,27 @@ _BY_CONTROLLER: Final[dict[str, type[Any]]] = {
     "persistentvolumebinder": PersistentVolumeClaim,
 }
 """The kind that each controller reconciles, keyed by controller name without hyphens."""
+_CRDS: Final = Ref(deletion.CRDS, "", "", "")
+_MIGRATIONS: Final = Ref("storageversionmigrations.storagemigration.k8s.io", "", "", "")
+
+
+def of_cluster(inquiry: Inquiry) -> Iterator[Cause]:
+    """Yield the CRDs whose deletion is stuck, and the StorageVersionMigrations that are."""
+    snapshot = inquiry.snapshot
+    for ref, crd in snapshot.look_up(Lookup(_CRDS, metadata_only=True)).items():
+        if crd["metadata"].get("deletionTimestamp"):
+            yield from deletion.of_other(inquiry, ref, snapshot.look_up(Lookup(ref)).get(ref, crd))
+    for ref, migration in snapshot.look_up(Lookup(_MIGRATIONS)).items():
+        yield from _stuck_migration(ref, migration)
 
 
 def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
     """Yield the faults in the metadata, conditions and events of any object."""
-    meta = msgspec.convert(obj.get("metadata") or {}, ObjectMeta)
+    meta = metadata_of(obj)
     if meta.deletion_timestamp is not None:
-        yield from deletion.finalizers(inquiry, ref, meta)
+        yield from deletion.of_other(inquiry, ref, obj)
         return
+    yield from _stuck_migration(ref, obj)
     events = [
         each
         for each in sorted(inquiry.snapshot.events_of(ref), key=last_seen, reverse=True)
@@ -51,7 +61,7 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
         and last_seen(each) >= inquiry.now - EVENT_RECENCY
     ][:NAMES_SHOWN]
     evidence = [f"{each.reason}: {message_of(each)}" for each in events]
-    step, conditions = f"Check its status: {kubectl('describe', ref)}", _conditions(obj)
+    step, conditions = steps.kubectl("Check its status", "describe", ref), _conditions(obj)
     for each in (each for each in conditions if each.get("status") != "True"):
         summary = f"Condition {each['type']} of {ref.title} is {each.get('status')}."
         messages = [str(each["message"])] if each.get("message") else []
@@ -67,6 +77,14 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
     if events and not conditions:
         summary = f"{ref.title} has recent Warning events."
         yield Cause(events[0].reason, summary, (ref,), evidence, step, WARNING)
+
+
+def _stuck_migration(ref: Ref, obj: Json) -> Iterator[Cause]:
+    for each in _conditions(obj, ("Running",)) if ref.resource == _MIGRATIONS.resource else ():
+        if each.get("status") == "True" and "transient error" in each.get("message", ""):
+            step = steps.kubectl("Fix the error; the migration retries", "describe", ref)
+            summary = f"{ref.title} cannot rewrite an object."
+            yield Cause("MigrationStuck", summary, (ref,), [each["message"]], step, WARNING)
 
 
 def _conditions(obj: Json, types: tuple[str, ...] = _GOOD_CONDITIONS) -> list[Json]:
@@ -90,5 +108,5 @@ def sync_errors(inquiry: Inquiry) -> Iterator[Cause]:
         if obj and error.time >= inquiry.now - SYNC_ERROR_RECENCY:
             ref = Ref.of(obj)
             summary = f"The {error.controller} controller cannot sync {ref.title}."
-            step = "Read its log: pybernetes logs controller"
+            step = steps.on_host("Read its log", "pybernetes logs controller")
             yield Cause("SyncError", summary, (ref,), [error.message], step, WARNING, unless=ref)

@@ -46,7 +46,7 @@ def _dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
     if isinstance(obj, HorizontalPodAutoscaler):
         target = autoscalers.target_of(obj)
         return filter(None, [target and snapshot.find(target)])
-    owned = snapshot.owned_by(obj) if isinstance(obj, WORKLOADS) else ()
+    owned = snapshot.owned_by(obj) if type(obj) in (Pod, *WORKLOADS) else ()
     return (each for each in owned if isinstance(each, (Pod, *WORKLOADS)))
 
 

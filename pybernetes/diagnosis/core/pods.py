@@ -10,8 +10,8 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
 from pybernetes.machinery.conditions import is_ready
 
-from . import changes, containers, node_fit, nodes, probes, storage
-from .findings import WARNING, LogRequest, Ref, kubectl
+from . import changes, containers, node_fit, nodes, probes, steps, storage
+from .findings import WARNING, LogRequest, Ref
 from .inquiry import (
     APPLY_GRACE,
     CONTROLLER_GRACE,
@@ -26,7 +26,8 @@ from .inquiry import (
     waiting,
 )
 from .probes import Run
-from .snapshot import controller_reference, is_plainly_healthy
+from .snapshot import Lookup, controller_reference, is_plainly_healthy
+from .steps import Steps
 
 SCHEDULER_GRACE: Final = timedelta(minutes=1)
 """The grace period for a pod that no scheduler has processed; thousands may be queued before it."""
@@ -35,10 +36,14 @@ START_GRACE: Final = timedelta(minutes=5)
 
 _NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: [a-z]|$)")
 _COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
+_TAINT_RULES: Final = Lookup(Ref("devicetaintrules.resource.k8s.io", "", "", ""))
 _SCHEDULING_STEPS: Final = (
-    ("Insufficient", "Add nodes, or lower the pod's resource requests"),
-    ("node affinity/selector", "Label a node, or correct the pod's nodeSelector or affinity"),
-    ("taint", "Remove the taint, or add a toleration to the pod"),
+    ("Insufficient", "Unless you add nodes, lower the pod's resource requests"),
+    (
+        "node affinity/selector",
+        "Unless you label a node, correct the pod's nodeSelector or affinity",
+    ),
+    ("taint", "Unless you remove the taint, add a toleration to the pod"),
 )
 
 
@@ -58,7 +63,7 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         causes = _unfinished(inquiry, pod)
         if _blocks_rollout(inquiry, pod):
             note = "The StatefulSet has a newer template, but waits for this pod to be ready."
-            step = f"Delete the pod to apply that template: {kubectl('delete', Ref.of(pod))}"
+            step = changes.delete(Ref.of(pod), "Delete the pod to apply that template")
             causes = (
                 item
                 if item.reason == WAITING
@@ -79,7 +84,9 @@ def failure(inquiry: Inquiry, pod: Pod) -> Cause:
     reason = status.reason or "PodFailed"
     outcome = "was evicted" if reason == "Evicted" else f"has failed ({reason})"
     summary = f"{inquiry.subject(pod)} {outcome}."
-    step = f"A failed pod never restarts. Check the cause in its events: {kubectl('describe', ref)}"
+    step = steps.kubectl(
+        "A failed pod never restarts. Check the cause in its events", "describe", ref
+    )
     return Cause(reason, summary, (ref,), [status.message.strip()] if status.message else [], step)
 
 
@@ -120,14 +127,15 @@ def _runs(pod: Pod) -> Iterator[Run]:
 def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
     ref, scheduled, subject = Ref.of(pod), condition(pod, "PodScheduled"), inquiry.subject(pod)
     if gates := abbreviate(each.name for each in pod.spec.scheduling_gates):
-        remove = kubectl("patch", ref, "--type=merge", "-p", '{"spec":{"schedulingGates":null}}')
-        step = f"Check the controller that should remove the gate, or remove it yourself: {remove}"
+        advice = "Check the controller that should remove the gate, or remove it yourself"
+        patch = ("--type=merge", "-p", '{"spec":{"schedulingGates":null}}')
+        step = steps.kubectl(advice, "patch", ref, *patch, field=steps.GATES)
         summary = f"{subject} is waiting for scheduling gate {gates}."
         due = created(pod) + CONTROLLER_GRACE
         return Cause("SchedulingGated", summary, (ref,), (), step, WARNING, due)
     if scheduled is None or scheduled.status != "False":
         summary = f'{subject} is still waiting for scheduler "{pod.spec.scheduler_name}".'
-        step = "Check the pod's schedulerName, and that this scheduler is running."
+        step = steps.say("Check the pod's schedulerName, and that this scheduler is running")
         is_default = pod.spec.scheduler_name in ("", "default-scheduler")
         due = created(pod) + (SCHEDULER_GRACE if is_default else CONTROLLER_GRACE)
         return Cause("NotScheduled", summary, (ref,), (), step, due=due)
@@ -139,32 +147,46 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
     is_making_room = pod.status.nominated_node_name or inquiry.top(pod) in _shrinking(inquiry)
     due = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
     summary = f"{subject} cannot be scheduled: {reasons}."
-    sizes, advice = node_fit.sizes(inquiry, pod, reasons)
-    step = changes.step(inquiry, pod, advice) if advice else _scheduling_step(inquiry, pod, reasons)
+    sizes, step = node_fit.sizes(inquiry, pod, reasons)
+    if "cannot allocate all claims" in reasons:
+        sizes += _device_taints(inquiry)
+        step = step or steps.get("Check its claims", ref.namespace, "resourceclaims")
+    step = step or _scheduling_step(inquiry, pod, reasons)
     refusals = [message_of(each) for each in inquiry.warnings(pod, NOT_TRIGGERED)[:1]]
     return Cause("Unschedulable", summary, (ref,), [message, *sizes, *refusals], step, due=due)
 
 
-def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> str:
+def _device_taints(inquiry: Inquiry) -> Iterator[str]:
+    """Yield the DeviceTaintRules that may keep a claim from its devices."""
+    for ref, tree in inquiry.snapshot.look_up(_TAINT_RULES).items():
+        selector, taint = tree["spec"].get("deviceSelector"), tree["spec"]["taint"]
+        if selector is not None and taint["effect"] != "None":
+            devices = ", ".join(map(" ".join, selector.items())) or "all drivers"
+            yield (
+                f"{ref.title} withholds the devices of {devices} from claims that do not tolerate"
+                f" {taint['key']}."
+            )
+
+
+def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> Steps:
     all_nodes = inquiry.snapshot.list(Node)
     if "node affinity/selector" in reasons and (labels := _absent_labels(inquiry, pod)):
-        advice = (
-            "No node has a label that the pod needs. Correct the pod's nodeSelector or affinity"
-        )
+        advice = "Correct the pod's nodeSelector or affinity"
         if node := node_fit.node_to_label(inquiry, pod, labels):
-            label = kubectl("label", node, *map("=".join, labels.items()))
-            return f"{advice}, or label a node: {label}"
-        return changes.step(
-            inquiry, pod, f"{advice}; with the label, no node would accept it either"
-        )
+            hint = "No node has a label that the pod needs. Label a node"
+            pairs, field = map("=".join, labels.items()), ("metadata", "labels", min(labels))
+            label = steps.kubectl(hint, "label", node, *pairs, field=field)
+            return label + changes.step(inquiry, pod, advice)
+        hint = "No node has a label that the pod needs; with it, no node would accept it either"
+        return changes.step(inquiry, pod, f"{hint}. {advice}")
     if advice := next((step for word, step in _SCHEDULING_STEPS if word in reasons), ""):
         return changes.step(inquiry, pod, advice)
     cordoned = inquiry.once(
         "cordoned", lambda: sorted(Ref.of(x) for x in all_nodes if x.spec.unschedulable)
     )
     if "unschedulable" in reasons and cordoned:
-        return f"Uncordon a node: {kubectl('uncordon', cordoned[0])}"
-    return "Check the nodes: kubectl describe nodes"
+        return steps.kubectl("Uncordon a node", "uncordon", cordoned[0])
+    return steps.get("Check the nodes", "", "nodes", "-o", "wide")
 
 
 def _absent_labels(inquiry: Inquiry, pod: Pod) -> dict[str, str]:
@@ -200,12 +222,12 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         for event in inquiry.warnings(pod, "FailedCreatePodSandBox")[:1]:
             summary = f"{inquiry.subject(pod)} cannot start: its sandbox cannot be created."
             due = created(pod) + CONTROLLER_GRACE
-            step = f"Check the node's runtime and network: {kubectl('describe', ref)}"
+            step = steps.kubectl("Check the node's runtime and network", "describe", ref)
             other = Cause(event.reason, summary, (ref,), [message_of(event)], step, due=due)
             yield containers.needs_root(inquiry, pod, event.message) or other
             return
     if ready is not None and ready.reason == "ReadinessGatesNotReady":
-        step = "Check the controller that should set the gate's condition."
+        step = steps.say("Check the controller that should set the gate's condition")
         summary = f"{inquiry.subject(pod)} is not ready because of a readiness gate."
         due = last_transition(ready) + CONTROLLER_GRACE
         yield Cause(ready.reason, summary, (ref,), [ready.message], step, WARNING, due)
@@ -229,7 +251,7 @@ def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:
     finished.
     """
     ref, runs = Ref.of(pod), [*_runs(pod)]
-    describe = f"Check the pod's events: {kubectl('describe', ref)}"
+    describe = steps.kubectl("Check the pod's events", "describe", ref)
     if not runs:
         node = [f"It is on node {pod.spec.node_name}."]
         summary = f"{inquiry.subject(pod)} has not been started by its node yet."
@@ -246,7 +268,7 @@ def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:
             kind, probe = "startup", container.startup_probe
         summary = f"has not passed its {kind} probe yet" if probe else "has not finished yet"
         evidence = [f"Probe: {probes.describe(probe)}"] if probe else []
-        step = f"Follow the container's log: {kubectl('logs', ref, '-c', container.name, '-f')}"
+        step = steps.kubectl("Follow the container's log", "logs", ref, "-c", container.name, "-f")
         log = LogRequest(ref.namespace, ref.name, container.name, previous=False)
         return waiting(ref, f"{run.title} {summary}.", evidence, step)._replace(log=log)
     return None

@@ -163,11 +163,17 @@ def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | N
     state = run.status.state.running or run.status.last_state.terminated
     started = state.started_at if state else inquiry.now
     traced = tracer.restriction(inquiry, run.pod, run.container.name, started)
+    advice = f"Fix the application, or correct its {kind.lower()}Probe"
+    if kind == "Startup":
+        allowed_s = _last_attempt_s(probe)
+        advice += f". If it needs more time to start than {allowed_s} s, raise failureThreshold"
+    elif kind == "Liveness" and run.container.startup_probe is None:
+        advice += ". If it needs more time to start, add a startupProbe"
     return Cause(
         f"{kind}ProbeFailed",
         f"{run.title} {effect} because its {kind.lower()} probe fails.",
         (ref,),
         [f"Probe: {describe(probe)}", *([message_of(event)] if event else [])],
-        changes.step(inquiry, run.pod, f"Fix the application, or correct its {kind.lower()}Probe"),
+        changes.step(inquiry, run.pod, advice),
         log=LogRequest(ref.namespace, ref.name, run.container.name, False, traced_because=traced),
     )

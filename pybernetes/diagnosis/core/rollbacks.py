@@ -5,7 +5,8 @@ from typing import Any
 
 from pybernetes.contracts import auto_rollback
 
-from .findings import ERROR, WARNING, LogRequest, Ref, Severity, kubectl
+from . import changes, steps
+from .findings import ERROR, WARNING, LogRequest, Ref, Severity
 from .inquiry import Cause, condition
 
 
@@ -20,7 +21,7 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     if not is_rolled_back(workload):
         if state.notice is not None and not is_available:
             summary = f"The latest release of {ref.title} failed, but the previous one cannot run."
-            step = "Fix the release, or what it depends on."
+            step = steps.say("Fix the release, or what it depends on")
             yield Cause(state.notice.reason, summary, (ref,), [state.notice.message], step, WARNING)
         return
     evidence = [condition(workload, auto_rollback.ROLLED_BACK).message]
@@ -30,13 +31,13 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     reason = auto_rollback.ROLLED_BACK
     severity: Severity = WARNING
     summary = f"The latest release of {ref.title} failed, and was rolled back."
-    step = "Apply a fixed release, or the previous one."
+    advice = "Apply a fixed release, or the previous one"
+    step = steps.say(advice)
     if auto_rollback.is_rejected(workload.status.conditions):
         reason, severity = auto_rollback.REJECTED, ERROR
         summary = f"{ref.title} has a template that was rolled back, and waits to be tried again."
-        is_paused = getattr(workload.spec, "paused", False)
-        resume = f"{kubectl('rollout resume', ref)} && " if is_paused else ""
-        step = f"Fix the template, or try it now: {resume}{kubectl('rollout restart', ref)}"
+        step = steps.say("Fix the template") + changes.retry(workload)
     elif last is not None and last.changed:
-        step += f" Until then, new pods start with the changed {', '.join(last.changed)}."
+        changed = ", ".join(last.changed)
+        step = steps.say(f"{advice}. Until then, new pods start with the changed {changed}")
     yield Cause(reason, summary, (ref,), evidence, step, severity, log=log, is_contained=True)

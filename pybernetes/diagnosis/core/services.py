@@ -11,8 +11,8 @@ from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.host_restrictions import USE_FULL
 
-from . import network_policies
-from .findings import ERROR, WARNING, Ref, Severity, command, kubectl
+from . import managers, network_policies, steps
+from .findings import ERROR, WARNING, Ref, Severity
 from .inquiry import (
     APPLY_GRACE,
     CONTROLLER_GRACE,
@@ -33,6 +33,7 @@ SIMILARITY_MIN: Final = 0.6
 PODS_SAMPLED: Final = 5
 """A target port is looked up in this many pods of a Service, and in one pod of each workload."""
 _NOT_PERMITTED: Final = "Permission denied"
+_PORTS: Final = ("spec", "ports")
 _LABELLED: Final[tuple[type[Any], ...]] = (*WORKLOADS, Pod)
 _POD_LABELS: Final = (
     well_known.POD_NAME,
@@ -68,15 +69,19 @@ def _unbound(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
     routed_ports = {each.port_name for each in routes if not each.error}
     for route in (each for each in routes if each.error):
-        advice = "Free that port, or choose another"
+        step = steps.kubectl("Free that port, or choose another", "edit", ref, field=_PORTS)
         if route.error == _NOT_PERMITTED:
             is_expected = not service.spec.selector or route.port_name in routed_ports
             if is_expected and not inquiry.is_explaining:
                 continue
-            advice = f"Run `{USE_FULL}`, or choose a port from 1024"
+            step = steps.kubectl("Choose a port from 1024", "edit", ref, field=_PORTS)
+            step += steps.on_host("Give pods their own network", USE_FULL)
         summary = f"The proxy cannot listen on {route.address} for {ref.title}."
-        step = f"{advice}: {kubectl('edit', ref)}"
-        yield Cause("FailedListen", summary, (ref,), [route.error], step)
+        others = abbreviate(
+            each.address for each in routes if each.port_name == route.port_name and not each.error
+        )
+        evidence = [route.error, *([f"The port is reachable at {others}."] if others else [])]
+        yield Cause("FailedListen", summary, (ref,), evidence, step)
 
 
 def _without_address(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
@@ -85,7 +90,7 @@ def _without_address(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
         return
     ref = Ref.of(service)
     summary = f"{ref.title} has no external IP."
-    step = f"Check the load balancer and its free addresses: {kubectl('describe', ref)}"
+    step = steps.kubectl("Check the load balancer and its free addresses", "describe", ref)
     if events := inquiry.warnings(service, "SyncLoadBalancerFailed"):
         due = created(service) + CONTROLLER_GRACE
         yield Cause(events[0].reason, summary, (ref,), [message_of(events[0])], step, due=due)
@@ -101,7 +106,7 @@ def _scaled_to_zero(inquiry: Inquiry, service: Service, workloads: list[Any]) ->
     if all(getattr(each.spec, "replicas", None) == 0 for each in workloads):
         ref, root = Ref.of(service), min(map(Ref.of, workloads))
         summary = f"{root.title} is scaled to zero, so {ref.title} has no endpoints."
-        step = f"Scale it up: {kubectl('scale', root, '--replicas=1')}"
+        step = steps.kubectl("Scale it up", "scale", root, "--replicas=1")
         due = created(service) + APPLY_GRACE
         yield Cause(
             "NoReplicas", summary, (ref, root), (), step, ERROR if is_routed else WARNING, due
@@ -117,7 +122,7 @@ def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
         owner = inquiry.snapshot.get(StatefulSet, namespace, pod_name.rpartition("-")[0])
         return [owner] if owner else []
     workloads = inquiry.snapshot.workloads_for(namespace, template_selector)
-    return [each for each in workloads if not inquiry.owners(each)]
+    return [x for x in workloads if not managers.template_owners(inquiry.snapshot, Ref.of(x))]
 
 
 def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
@@ -134,14 +139,14 @@ def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
         if inquiry.is_explaining:
             yield waiting(ref, f"All pods of {ref.title} have finished or are terminating.")
         return
-    get_pods = command(ref.namespace, ["get", "pods", "--show-labels"])
-    evidence, step = [], f"Correct the selector, or create pods that match it: {get_pods}"
+    advice = "Correct the selector, or create pods that match it"
+    evidence, step = [], steps.get(advice, ref.namespace, "pods", "--show-labels")
     searches = inquiry.once("searches", count)
     if next(searches) < SEARCHES_MAX and (nearest := _nearest(inquiry, service)):
         owner, similar_labels = nearest
         evidence = [f"{owner.title} has similar labels: {labels.from_map(similar_labels)}"]
-        change = kubectl("set selector", ref, str(labels.from_map(similar_labels)))
-        step = f"If the Service is meant for {owner.title}, change its selector: {change}"
+        advice = f"If the Service is meant for {owner.title}, change its selector"
+        step = steps.kubectl(advice, "set selector", ref, str(labels.from_map(similar_labels)))
     summary = f"The selector {labels.from_map(selector)} of {ref.title} matches no pod."
     due = created(service) + APPLY_GRACE
     yield Cause("SelectorMatchesNothing", summary, (ref,), evidence, step, due=due)
@@ -201,8 +206,9 @@ def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause
     evidence = [
         f"Its pods declare {f'port {port_list}' if port_list else f'no {port.protocol} port'}."
     ]
-    edit, due = kubectl("edit", ref), created(service) + APPLY_GRACE
-    step = f"Set targetPort to the port that the pods listen on: {edit}"
+    due = created(service) + APPLY_GRACE
+    advice = "Set targetPort to the port that the pods listen on"
+    step = steps.kubectl(advice, "edit", ref, field=_PORTS)
     if isinstance(target, str) and not is_declared:
         summary = f'{ref.title} has targetPort "{target}", but its pods have no port of that name.'
         return Cause("WrongTargetPort", summary, (ref,), evidence, step, due=due)
@@ -216,7 +222,8 @@ def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause
     if not refusing:
         return None
     summary = f"The pods of {ref.title} do not accept connections on targetPort {target}."
-    step = f"Make the pods listen on that port at 0.0.0.0, or correct targetPort: {edit}"
+    advice = "Make the pods listen on that port at 0.0.0.0, or correct targetPort"
+    step = steps.kubectl(advice, "edit", ref, field=_PORTS)
     return Cause("ConnectionRefused", summary, (ref,), evidence, step, WARNING, due, unless=ref)
 
 

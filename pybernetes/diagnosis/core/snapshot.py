@@ -4,6 +4,8 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, S
 from datetime import datetime
 from typing import Any, Final, NamedTuple, TypeVar
 
+import msgspec
+
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.batch_v1 import CronJob, Job
@@ -18,7 +20,7 @@ from pybernetes.api.core_v1 import (
     ReplicationController,
     Service,
 )
-from pybernetes.api.meta_v1 import OwnerReference
+from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery.conditions import is_ready
@@ -64,6 +66,18 @@ FIELD_SELECTORS: Final[Mapping[type[Any], str]] = {Event: "type=Warning"}
 """Field selectors that limit these kinds to the objects that the rules need."""
 BY_RESOURCE: Final = {resource_name(each.resource): each for each in KINDS}
 BY_KIND: Final = {(each.resource.api_version, each.resource.kind): each for each in KINDS}
+LOOKUPS_MAX: Final = 50
+"""How many lookups one snapshot records; each costs at least a request."""
+
+
+class Lookup(NamedTuple):
+    """A request for objects of kinds outside `KINDS`."""
+
+    ref: Ref
+    """One object; without a name, all of that resource in that namespace, or in all."""
+    metadata_only: bool = False
+    dependents_of: str = ""
+    """The UID of `ref`, to get the custom resources that it owns instead."""
 
 
 class RouteReport(NamedTuple):
@@ -124,6 +138,8 @@ class Snapshot:
         """The Secrets of Ingresses that could not be read."""
         self.unreadable: set[str] = set()
         """The resources that the caller may not list."""
+        self.lookups: dict[Lookup, Mapping[Ref, Json] | None] = {}
+        """What the rules have asked for; None until the caller, if it chooses to, has read it."""
         self._read: set[tuple[type[Any], str]] = set()
         self._kinds = dict(BY_RESOURCE)
         self._indexes: dict[object, dict[Hashable, Any]] = {}
@@ -174,6 +190,12 @@ class Snapshot:
         """Return the object that `ref` names, or None."""
         kind = self._kinds.get(ref.resource)
         return kind and self.get(kind, ref.namespace, ref.name)
+
+    def look_up(self, lookup: Lookup) -> Mapping[Ref, Json]:
+        """Return the result of a lookup. A new one is recorded, and is empty for now."""
+        if len(self.lookups) < LOOKUPS_MAX:
+            self.lookups.setdefault(lookup, None)
+        return self.lookups.get(lookup) or {}
 
     def is_missing(self, kind: type[Any], namespace: str, name: str) -> bool:
         """Return whether an object is known not to exist."""
@@ -288,6 +310,11 @@ def controller_reference(obj: Object) -> OwnerReference | None:
         if each.controller:
             return each
     return None
+
+
+def metadata_of(tree: Json) -> ObjectMeta:
+    """Return the metadata of an object of any kind."""
+    return msgspec.convert(tree.get("metadata") or {}, ObjectMeta)
 
 
 def is_plainly_healthy(pod: Pod) -> bool:

@@ -1,7 +1,6 @@
 """PVCs that are missing, unbound or lost."""
 
 import json
-import shlex
 from collections.abc import Iterator
 from typing import Final
 
@@ -11,9 +10,11 @@ from pybernetes.contracts import local_volumes
 from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 
-from .findings import Ref, command, kubectl
+from . import steps
+from .findings import Ref
 from .inquiry import APPLY_GRACE, CONTROLLER_GRACE, Cause, Inquiry, abbreviate, created, message_of
 from .snapshot import claims_of
+from .steps import Steps
 
 _FAILURES: Final = ("ProvisioningFailed", "FailedBinding", "VolumeMismatch")
 
@@ -26,7 +27,7 @@ def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
             yield from (each.through(Ref.of(pod)) for each in check(inquiry, pvc))
         elif snapshot.has_read(PersistentVolumeClaim, namespace):
             chain = (Ref.of(pod), Ref.to(PersistentVolumeClaim.resource, namespace, name))
-            step = f"Create the PVC, or correct claimName: {command(namespace, ['get', 'pvc'])}"
+            step = steps.get("Create the PVC, or correct claimName", namespace, "pvc")
             summary, due = f'PVC "{name}" does not exist.', created(pod) + APPLY_GRACE
             yield Cause("PersistentVolumeClaimNotFound", summary, chain, (), step, due=due)
 
@@ -43,27 +44,33 @@ def _unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cause]:
     volume, class_name = pvc.spec.volume_name, volumes.class_of(pvc)
     if pvc.status.phase == "Lost":
         summary = f'PVC "{ref.name}" has lost its PersistentVolume "{volume}".'
-        step = f"Restore the PersistentVolume, or replace the PVC: {kubectl('describe', ref)}"
+        step = steps.kubectl("Restore the PersistentVolume", "describe", ref)
+        step += _recreate(ref, "for a new, empty volume")
         yield Cause("ClaimLost", summary, (ref,), (), step)
     elif volume and snapshot.is_missing(PersistentVolume, "", volume):
         chain = (ref, Ref.to(PersistentVolume.resource, "", volume))
         summary = f'PersistentVolume "{volume}" does not exist.'
-        step = "Create the PersistentVolume, or recreate the PVC without volumeName."
+        step = steps.say("Create the PersistentVolume") + _recreate(ref, "without volumeName")
         yield Cause("PersistentVolumeNotFound", summary, chain, (), step, due=due)
     elif not volume and class_name and _lacks_class(inquiry, pvc, class_name):
         chain = (ref, Ref.to(StorageClass.resource, "", class_name))
         class_names = abbreviate(each.metadata.name for each in snapshot.list(StorageClass))
         evidence = [f"Existing StorageClasses: {class_names}."] if class_names else []
         summary = f'StorageClass "{class_name}" does not exist.'
-        step = "Recreate the PVC, and any StatefulSet that made it, with another storageClassName."
-        step += f" Or create the class, for example with local volumes: {_create_class(class_name)}"
+        advice = "Create the class, for example with local volumes"
+        step = steps.create(advice, "", manifest=_local_class(class_name))
+        step += _recreate(ref, "and any StatefulSet that made it with another storageClassName")
         yield Cause("StorageClassNotFound", summary, chain, evidence, step, due=due)
     else:
         yield from _pending(inquiry, pvc, snapshot.get(StorageClass, "", class_name))
 
 
-def _create_class(name: str) -> str:
-    """Return a command that creates a StorageClass of the built-in provisioner."""
+def _recreate(pvc: Ref, how: str) -> Steps:
+    return steps.say(f"Recreate the PVC {how}", pvc, "means deleting it and the pods that use it")
+
+
+def _local_class(name: str) -> str:
+    """Return a StorageClass of the built-in provisioner."""
     manifest = {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
@@ -71,7 +78,7 @@ def _create_class(name: str) -> str:
         "provisioner": local_volumes.PROVISIONER,
         "volumeBindingMode": volumes.WAIT_FOR_FIRST_CONSUMER,
     }
-    return f"echo {shlex.quote(json.dumps(manifest))} | kubectl create -f -"
+    return json.dumps(manifest)
 
 
 def _lacks_class(inquiry: Inquiry, pvc: PersistentVolumeClaim, name: str) -> bool:
@@ -93,15 +100,16 @@ def _pending(
         if not (volumes.SELECTED_NODE in pvc.metadata.annotations or (failures and users)):
             return
         since = max(since, min(map(created, users), default=since))
-    step = f"Check the PVC's events: {kubectl('describe', ref)}"
+    step = steps.kubectl("Check the PVC's events", "describe", ref)
     if failures or pvc.spec.volume_name:
         reason = "its volume cannot be provisioned or bound"
     elif not class_name:
         reason = "it has no StorageClass, and no PersistentVolume matches it"
-        step = "Create a matching PersistentVolume, or recreate the PVC with a storageClassName."
+        step = steps.say("Create a matching PersistentVolume")
+        step += _recreate(ref, "with a storageClassName")
     elif storage_class is not None and storage_class.provisioner != well_known.NO_PROVISIONER:
         reason = f'provisioner "{storage_class.provisioner}" has not created its volume'
-        step = f"Check that the provisioner is running: {kubectl('describe', ref)}"
+        step = steps.kubectl("Check that the provisioner is running", "describe", ref)
     else:
         reason = f'it has no volume of StorageClass "{class_name}" yet'
     summary, due = f'PVC "{ref.name}" is not bound: {reason}.', since + CONTROLLER_GRACE

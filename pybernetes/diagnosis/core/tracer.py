@@ -9,8 +9,10 @@ from typing import Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.host_restrictions import Restriction, parse_traced
 
+from . import steps
 from .findings import Finding
 from .inquiry import Inquiry, clamp_time, first_seen, last_seen, message_of
+from .steps import Steps, with_cause
 
 CREATION_MAX: Final = timedelta(seconds=30)
 """How long the event NotIsolated may precede the container's start."""
@@ -53,9 +55,11 @@ def restriction(
     return found and found[1]
 
 
-def step(restriction: Restriction) -> str:
+def step(restriction: Restriction) -> Steps:
     """Return the advice for a failure that the tracer may have caused."""
-    return f"If that is the cause, leave the tracer. On the node's host: {restriction.fix}"
+    return steps.on_host(
+        "If that is the cause, leave the tracer. On the node's host", restriction.fix
+    )
 
 
 def with_log(finding: Finding, log: Sequence[str]) -> Finding:
@@ -65,5 +69,5 @@ def with_log(finding: Finding, log: Sequence[str]) -> Finding:
         for limit, pattern in _LIMITS.items():
             if re.search(pattern, text, re.IGNORECASE):
                 cause = f"It {limit}: it runs under a tracer, because {traced.cause}."
-                return replace(finding, evidence=(*finding.evidence, cause), next=step(traced))
+                return with_cause(finding, cause, step(traced))
     return finding

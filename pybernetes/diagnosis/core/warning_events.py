@@ -10,7 +10,8 @@ from typing import Any, Final
 
 from pybernetes.api.core_v1 import Event
 
-from .findings import WARNING, Ref, kubectl
+from . import steps
+from .findings import WARNING, Ref
 from .inquiry import (
     CONTROLLER_GRACE,
     NAMES_SHOWN,
@@ -91,5 +92,5 @@ def _causes(ref: Ref, events: Iterable[Event]) -> Iterator[Cause]:
         reason, due = newest[0].reason, min(map(first_seen, newest)) + CONTROLLER_GRACE
         source = newest[0].reporting_component or newest[0].source.component or "A component"
         summary = f"{source} warns about {ref.title}."
-        step = f"Check its events: {kubectl('describe', ref)}"
+        step = steps.kubectl("Check its events", "describe", ref)
         yield Cause(reason, summary, (ref,), evidence, step, WARNING, due, unless=ref)

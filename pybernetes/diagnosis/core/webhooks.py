@@ -6,7 +6,8 @@ from pybernetes.api.core_v1 import Event, Service
 from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 
-from .findings import ERROR, WARNING, Ref, Severity, kubectl
+from . import steps
+from .findings import ERROR, WARNING, Ref, Severity
 from .inquiry import EVENT_LIFETIME, Cause, Inquiry, condition, last_seen, last_transition
 from .snapshot import WebhookFailure
 
@@ -71,7 +72,9 @@ def _cause(failure: WebhookFailure, kind: str, service: Ref | None) -> Cause:
     is_ignored = _webhook(event, failure.configuration).get("failurePolicy") == "Ignore"
     effect = "was admitted without it" if is_ignored else "failed"
     evidence = [event.message, f"The last request for kind {kind} {effect}."]
-    step = f"Repair the webhook's server, or correct its clientConfig: {kubectl('edit', owner)}"
+    field = ("webhooks",) if _name(event) else ("spec", "conversion")
+    advice = "Repair the webhook's server, or correct its clientConfig"
+    step = steps.kubectl(advice, "edit", owner, field=field)
     if name := _name(event):
         reason, summary = "WebhookUnreachable", summary_for(name)
     else:

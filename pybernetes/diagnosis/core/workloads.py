@@ -7,8 +7,8 @@ from typing import Any, Final
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
 from pybernetes.api.core_v1 import Pod
 
-from . import admission, pods, rollbacks
-from .findings import WARNING, Object, Ref, kubectl
+from . import admission, pods, rollbacks, steps
+from .findings import WARNING, Object, Ref
 from .inquiry import (
     EVENT_LIFETIME,
     Cause,
@@ -50,13 +50,12 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
             )
             return
         summary = f"The rollout of {ref.title} has exceeded its progress deadline."
-        advice = "Find out why the new pods are not ready"
-        step = f"{advice}: {kubectl('describe', ref)}"
+        step = steps.kubectl("Find out why the new pods are not ready", "describe", ref)
         if len(inquiry.snapshot.owned_by(deployment)) > 1 and not deployment.spec.paused:
-            step = f"{advice}, or roll back: {kubectl('rollout undo', ref)}"
+            step += steps.kubectl("Roll back", "rollout undo", ref)
         yield Cause(progress.reason, summary, (ref,), [progress.message, counts], step, unless=ref)
     elif inquiry.is_explaining and deployment.spec.paused:
-        step = f"Resume the rollout: {kubectl('rollout resume', ref)}"
+        step = steps.kubectl("Resume the rollout", "rollout resume", ref)
         yield waiting(ref, f"The rollout of {ref.title} is paused.", [counts], step)
     elif inquiry.is_explaining:
         yield _rolling(deployment, counts)
@@ -142,7 +141,7 @@ def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
         return pods_by_group
 
     for pod in inquiry.once("failed pods", by_owner).get(owner.metadata.uid, ()):
-        step = f"Fix the cause, or the next pod may fail too: {kubectl('describe', Ref.of(pod))}"
+        step = steps.kubectl("Fix the cause, or the next pod may fail too", "describe", Ref.of(pod))
         yield pods.failure(inquiry, pod)._replace(severity=WARNING, next=step)
 
 
@@ -162,8 +161,7 @@ def _rolling(workload: Any, counts: str) -> Cause:
     ref = Ref.of(workload)
     if not _is_observed(workload):
         summary = f"The controller has not yet seen the latest change to {ref.title}."
-        return waiting(
-            ref, summary, [counts], "If this persists, check that the controller is running."
-        )
-    step = f"Watch its progress: {kubectl('get', ref, '--watch')}"
+        step = steps.say("If this persists, check that the controller is running")
+        return waiting(ref, summary, [counts], step)
+    step = steps.kubectl("Watch its progress", "get", ref, "--watch")
     return waiting(ref, f"{ref.title} is waiting for its pods.", [counts], step)

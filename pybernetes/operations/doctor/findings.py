@@ -1,14 +1,16 @@
 """Findings of `pybernetes why` for a local cluster: host faults, and the lack of --full."""
 
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from pybernetes.api.core_v1 import ContainerStatus, Node, Pod
+from pybernetes.api.core_v1 import ContainerStatus, Node, Pod, Service
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref
+from pybernetes.diagnosis.core.steps import on_host, with_cause
 from pybernetes.machinery import errors
 from pybernetes.machinery.host_restrictions import NAMESPACES, RESTART, USE_FULL, Restriction
 
@@ -42,7 +44,7 @@ def of_host(spec: ClusterSpec) -> list[Finding]:
 
     node = Ref.to(Node.resource, "", spec.node_name(1))
     return [
-        Finding(ERROR, reason, f"On the host, {each.cause}.", (node,), next=each.fix)
+        Finding(ERROR, reason, f"On the host, {each.cause}.", (node,), steps=(each.fix,))
         for reason, restrictions in (
             ("HostFirewall", host_network.firewall_restrictions(spec)),
             ("HostRoute", host_network.route_restrictions(spec)),
@@ -55,18 +57,38 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     """Add a hint about the cluster's settings or the host if a log shows a typical error."""
     for each in NAMESPACES:
         if finding.next.endswith(f"host: {each.fix}"):
-            finding = replace(finding, next=finding.next.removesuffix(each.fix) + _fix(each, spec))
-    log, cause, step = "\n".join(finding.log), "", f"Run pods as Kubernetes does: {USE_FULL}"
+            advice = finding.next.removesuffix(f": {each.fix}")
+            finding = replace(finding, steps=tuple(map(str, on_host(advice, _fix(each, spec)))))
+    log, cause = "\n".join(finding.log), ""
+    step = on_host("Run pods as Kubernetes does", USE_FULL)
     if not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
         cause = f"Without --full, {NO_DNS}."
     elif restriction := await _rootless_restriction(spec, client, finding):
-        cause, step = f"The cluster is rootless: {restriction.cause}.", restriction.fix
+        cause, step = f"The cluster is rootless: {restriction.cause}.", on_host("", restriction.fix)
     elif spec.images == "auto" and finding.wants_log and _FILE_ERROR.search(log):
         namespace, name, container, *_ = finding.wants_log
         with suppress(errors.NotFound, errors.Forbidden):  # the finding is right without a hint
             if image := _unused_image(await client.get(Pod, name, namespace), container):
                 cause = f'Without --full, it runs on the host\'s files, not on image "{image}".'
-    return replace(finding, evidence=(*finding.evidence, cause), next=step) if cause else finding
+    return with_cause(finding, cause, step) if cause else finding
+
+
+def moved_ports(spec: ClusterSpec, service: Service) -> Iterator[str]:
+    """Yield where the host reaches the ports of a Service that a rootless cluster cannot bind."""
+    from pybernetes.linux import high_ports, rootless_network
+
+    if not spec.has_rootless_network or service.spec.cluster_ip in ("", "None"):
+        return
+    moved = high_ports.of(spec.run)
+    for host in [x.ip for x in service.status.load_balancer.ingress] or [service.spec.cluster_ip]:
+        for each in service.spec.ports:
+            real = each.port
+            if moved:
+                real = moved.real(host, real, is_tcp=each.protocol != "UDP")
+            elif not rootless_network.failure(spec.run):
+                real = rootless_network.port_on_host(real)
+            if real != each.port:
+                yield f"Without root, the host reaches port {each.port} at {host}:{real}."
 
 
 def _fix(restriction: Restriction, spec: ClusterSpec) -> str:

@@ -169,7 +169,7 @@ def check_commands(host):
     assert Path(host.status()["grpc"]["key"]).is_file()
     assert f"export KUBECONFIG={machine.kubeconfig}\n" in host.run("env")
     assert "server: https://127.0.0.1:6443" in host.run("kubeconfig")
-    assert host.run("why") == "No problems found in the cluster.\n"
+    assert host.run("why").startswith("No findings for the cluster.\n")
     assert host.run("why", "--kubeconfig", machine.kubeconfig) == host.run("why")
     assert "dns" in host.run("doctor").lower()
     last_line = ("logs", "apiserver", "--tail=1")

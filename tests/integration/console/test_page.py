@@ -87,7 +87,7 @@ def test_a_used_login_link_does_not_sign_in_another_browser(
         expect(other_page.get_by_role("heading", name="Sign in with a login link")).to_be_visible()
         screenshot(other_page, "sign-in")
     page.goto(console.link)
-    expect(page.get_by_text("No problems found in the cluster.")).to_be_visible()
+    expect(page.get_by_text("No findings for the cluster.")).to_be_visible()
     assert page.url == f"{console.origin}/#/health"
     screenshot(page, "healthy")
 

@@ -39,7 +39,6 @@ pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.tim
 
 EXAMPLES = ROOT / "examples"
 WAIT_S, POLL_S = 120, 0.5
-EMPTY_REPORT = {"findings": [], "unchecked": []}
 CAUSES = {
     "crash-loop": ("CrashLoopBackOff", "checkout"),
     "oom-kill": ("OOMKilled", "32Mi"),
@@ -128,8 +127,14 @@ def rollout(cluster) -> list[dict]:
 @pytest.mark.usefixtures("rollout")
 class TestHealthy:
     def test_healthy_rollout_produces_no_findings(self, rollout):
-        assert [each for each in rollout if each != EMPTY_REPORT] == []
-        assert run(PYBERNETES, "why") == "No problems found in the cluster.\n"
+        assert [each for each in rollout if each["findings"] or each["unchecked"]] == []
+        text = run(PYBERNETES, "why")
+        assert text.startswith("No findings for the cluster.\nChecked: cronjobs, customresourcedef")
+        assert "This does not cover other resources" in text
+
+    def test_an_object_without_findings_lists_what_was_checked(self, cluster):
+        behind = ["deployments.apps", "events", "pods", "replicasets.apps"]
+        assert report("deploy/storefront", "-n", "shop")["checked"] == behind
 
     @pytest.mark.parametrize(
         ("arguments", "subject"),
@@ -152,12 +157,12 @@ class TestHealthy:
         ],
     )
     def test_objects_are_addressed_as_in_kubectl(self, cluster, arguments, subject):
-        assert why(*arguments.split()) == f"No problems found in {subject}.\n"
+        assert why(*arguments.split()).startswith(f"No findings for {subject}.\nChecked: ")
 
     def test_the_guestbook_has_no_findings(self, cluster):
         output = run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
         assert "not killing the store's leader: this cluster was created with one" in output
-        assert report() == EMPTY_REPORT
+        assert report()["findings"] == []
         cluster.kubectl("delete", "--wait=false", "-f", str(EXAMPLES / "guestbook.yaml"))
 
     @pytest.mark.parametrize(
@@ -236,7 +241,8 @@ class TestBroken:
     @pytest.mark.parametrize("name", ["selector", "hpa"])
     def test_a_bare_name_finds_the_faulty_one_of_several_kinds(self, broken, name):
         kind, name, *_ = FAULTS[name]
-        assert report(name, "-n", "shop") == report(kind, name, "-n", "shop")
+        bare, typed = report(name, "-n", "shop"), report(kind, name, "-n", "shop")
+        assert (bare["findings"], bare["unchecked"]) == (typed["findings"], [])
 
     def test_a_bare_name_needs_only_get_on_one_kind(self, broken):
         broken.kubectl("create", "clusterrole", "getter", "--verb=get", "--resource=deployments")

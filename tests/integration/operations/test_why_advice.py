@@ -93,6 +93,7 @@ class Case(NamedTuple):
     """What the user changes in the editor, as a sed script."""
     prepare: str = ""
     """A shell command that completes the fault; `$k` is kubectl in the case's namespace."""
+    step: int = 0
 
 
 CANNOT_RUN = "RunContainerError"
@@ -180,6 +181,7 @@ CASES = {
         "PriorityClassNotFound",
         [job(TRUE, {"priorityClassName": "top"})],
         "/priorityClassName: top/d",
+        step=1,
     ),
     "quota": Case(
         "QuotaExceeded",
@@ -231,6 +233,7 @@ CASES = {
         "StuckFinalizer",
         [pod(), service() | {"metadata": {"name": "web", "finalizers": ["example.com/hold"]}}],
         prepare="$k delete svc/web --wait=false",
+        step=1,
     ),
     "undo": Case(
         "ProgressDeadlineExceeded",
@@ -238,6 +241,7 @@ CASES = {
         prepare="""$k rollout status deploy/web; $k patch deploy/web -p 'spec: {
             progressDeadlineSeconds: 1, template: {spec: {initContainers: [
             {name: slow, image: none, command: [sleep, infinity]}]}}}'""",
+        step=1,
     ),
     "cordon": Case(
         "Unschedulable",
@@ -280,7 +284,12 @@ def follow_advice(cluster, namespace: str, case: Case) -> str:
     [finding] = until(
         lambda: [x for x in findings(cluster, namespace) if x["reason"] == case.reason]
     )
-    return run("sh", "-c", command_of(finding["next"]), env=os.environ | {"EDIT": case.edit})
+    return run(
+        "sh",
+        "-c",
+        command_of([finding["next"], *finding["alternatives"]][case.step]),
+        env=os.environ | {"EDIT": case.edit},
+    )
 
 
 @pytest.mark.parametrize("name", CASES)

@@ -8,9 +8,9 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.contracts.local_volumes import PROVISIONER
-from pybernetes.diagnosis.core import diagnose, findings
+from pybernetes.diagnosis.core import findings
 from pybernetes.diagnosis.core.findings import Ref
-from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, running
+from tests.support.scenes import Scene, ago, brief, condition, crashing, exited, running
 
 UNSCHEDULABLE = condition("PodScheduled", "False", "Unschedulable", "0/1 nodes are available: x.")
 DOWN = condition("Ready", "Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status.")
@@ -130,7 +130,7 @@ def test_stuck_finalizer_finding_suggests_removing_only_that_finalizer():
     scene.add("Service", "web", meta=deleted(1, "foregroundDeletion", "a.io/b"))
     assert scene.everything() == []
     [finding] = scene.everything(later=10)
-    *command, patch = shlex.split(finding.next.rpartition(": ")[2])
+    *command, patch = shlex.split(finding.steps[-1].rpartition(": ")[2])
     assert command == ["kubectl", "-n", "shop", "patch", "service/web", "--type=json", "-p"]
     assert json.loads(patch) == [
         {"op": "test", "path": "/metadata/finalizers/1", "value": "a.io/b"},
@@ -198,7 +198,7 @@ def test_a_terminating_namespace_points_to_the_blocking_object():
     ],
 )
 def test_an_unknown_kind_is_diagnosed_from_metadata_and_conditions(obj, expected):
-    findings = diagnose.explain_other(Scene().snapshot, WIDGET, obj, NOW)
+    findings = Scene().explain_other(WIDGET, obj)
     assert brief(findings) == [f"{each} Widget/w" for each in expected]
     assert all("widgets.example.com/w" in each.next for each in findings)
 
@@ -210,7 +210,7 @@ def test_only_recent_warning_events_count_for_an_unknown_kind(age, expected):
     scene.add(
         "Event", "e", involvedObject=involved_object, type="Warning", reason="Broken", age=age
     )
-    assert brief(diagnose.explain_other(scene.snapshot, WIDGET, {}, NOW)) == expected
+    assert brief(scene.explain_other(WIDGET, {})) == expected
 
 
 def test_an_unknown_kind_points_to_the_faults_of_its_dependents():
@@ -218,7 +218,7 @@ def test_an_unknown_kind_points_to_the_faults_of_its_dependents():
     owner = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "w", "uid": "w-1"}
     scene.pod("owned", crashing(), meta={"ownerReferences": [owner]})
     scene.pod("unrelated", crashing())
-    findings = diagnose.explain_other(scene.snapshot, WIDGET, {"metadata": {"uid": "w-1"}}, NOW)
+    findings = scene.explain_other(WIDGET, {"metadata": {"uid": "w-1"}})
     assert [[item.name for item in each.chain] for each in findings] == [["w", "owned"]]
 
 
@@ -268,6 +268,7 @@ def test_a_finding_is_formatted_as_json_and_as_terminal_safe_text():
         "evidence": ["It has restarted 3 times."],
         "log": ["\x1b[2Jgone\nERROR forged"],
         "next": step,
+        "alternatives": [],
     }
     assert findings.format(finding).splitlines() == [
         'ERROR CrashLoopBackOff: Container "main" keeps exiting with code 1.',

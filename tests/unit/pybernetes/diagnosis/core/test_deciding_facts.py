@@ -4,10 +4,9 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Event
-from pybernetes.diagnosis.core import diagnose
 from pybernetes.diagnosis.core.findings import Ref
 from pybernetes.diagnosis.core.snapshot import WebhookFailure
-from tests.support.scenes import NOW, Scene, ago, brief, condition, tree, waiting
+from tests.support.scenes import Scene, ago, brief, condition, tree, waiting
 
 NO_SELECTOR = "node(s) didn't match Pod's node affinity/selector"
 
@@ -23,7 +22,7 @@ def unschedulable(scene, reason, **options):
     ("name", "request_", "largest", "advice"),
     [
         ("cpu", "100", "4", "(100 means whole CPUs; 100m means thousandths)"),
-        ("cpu", "3500m", "4", "Add nodes"),
+        ("cpu", "3500m", "4", "Unless you add nodes"),
         ("memory", "64G", "8Gi", "No node is large enough"),
         ("example.com/gpu", "1", "0", "No node is large enough"),
     ],
@@ -88,7 +87,7 @@ def test_a_container_that_cannot_start_gets_specific_advice(reason, message, adv
 def test_succeeded_is_unknown_while_an_object_runs(status, expected):
     run = tree("Run", "build", status={"conditions": [condition("Succeeded", status, "Failed")]})
     ref = Ref("runs.example.com", "Run", "default", "build")
-    assert brief(diagnose.explain_other(Scene().snapshot, ref, run, NOW)) == expected
+    assert brief(Scene().explain_other(ref, run)) == expected
 
 
 @pytest.mark.parametrize(
@@ -118,5 +117,5 @@ def test_a_failed_webhook_call_counts_until_it_may_be_repaired(
     chain = f"{kind}/runs Service/hook"
     assert brief(scene.everything()) == [f"{x} WebhookUnreachable {chain}" for x in severities]
     ref = Ref("runs.example.com", "Run", "default", "build")
-    about_run = diagnose.explain_other(scene.snapshot, ref, tree("Run", "build"), NOW)
+    about_run = scene.explain_other(ref, tree("Run", "build"))
     assert brief(about_run) == [f"{x} WebhookUnreachable Run/build {chain}" for x in severities]

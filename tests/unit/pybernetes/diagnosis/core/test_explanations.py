@@ -22,7 +22,7 @@ ROLLED_BACK = condition("RolledBack", "True", "CrashLoopBackOff", "Rolled back")
 
 
 def said(scene, obj):
-    return " ".join(" ".join((x.summary, *x.evidence, x.next)) for x in scene.explain(obj))
+    return " ".join(" ".join((x.summary, *x.evidence, *x.steps)) for x in scene.explain(obj))
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def test_a_missing_config_map_is_to_be_created_with_the_keys_that_the_pod_needs(
     volumes = [{"configMap": {"name": x, "items": [{"key": f"of-{x}"}]}} for x in ("app", "other")]
     pod = Scene().pod("web", spec={"volumes": volumes})
     cause = missing_configuration(pod, 'configmap "app" not found')
-    assert cause.next.endswith("create configmap app --from-literal=of-app=VALUE")
+    assert str(*cause.next).endswith("create configmap app --from-literal=of-app=VALUE")
 
 
 def test_a_service_that_shares_only_one_label_does_not_select_a_pod():

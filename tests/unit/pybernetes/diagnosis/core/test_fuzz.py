@@ -7,11 +7,11 @@ import msgspec
 import pytest
 from msgspec import inspect
 
-from pybernetes.diagnosis.core import diagnose, findings
+from pybernetes.diagnosis.core import findings
 from pybernetes.diagnosis.core.findings import Ref
 from pybernetes.diagnosis.core.snapshot import KINDS, WORKLOADS
 from pybernetes.machinery import owners
-from tests.support.scenes import NOW, Scene, ago
+from tests.support.scenes import Scene, ago
 
 NAMES = ["a", "b"]
 TIMES = [ago(0), ago(30), ago(9000), "0001-01-01T00:00:00Z", "9999-12-31T23:59:59Z"]
@@ -87,9 +87,7 @@ def test_the_diagnosis_never_raises(seed):
     all_findings = scene.everything() + scene.everything("shop")
     for each in objects:
         all_findings += scene.explain(each)
-        all_findings += diagnose.explain_other(
-            scene.snapshot, Ref.of(each), msgspec.to_builtins(each), NOW
-        )
+        all_findings += scene.explain_other(Ref.of(each), msgspec.to_builtins(each))
     assert all_findings
     assert all(
         line.isprintable() for item in all_findings for line in findings.format(item).split("\n")

@@ -109,9 +109,11 @@ def test_a_rootless_privileged_port_is_reported_only_if_pods_are_unreachable():
     scene.snapshot.routes = {"shop/web": denied, "shop/kubernetes": denied}
     (finding,) = scene.everything()
     assert brief([finding]) == ["error FailedListen Service/web"]
-    assert "pybernetes up --full" in finding.next
+    assert "pybernetes up --full" in finding.steps[-1]
     scene.snapshot.routes = {"shop/web": [*denied, RouteReport("", ":30080", 1, 1)]}
     assert scene.everything() == []
+    [finding] = scene.explain(scene.service("web"))
+    assert finding.evidence[-1] == "The port is reachable at :30080."
 
 
 def test_undeclared_port_is_not_reported_if_another_port_matches():

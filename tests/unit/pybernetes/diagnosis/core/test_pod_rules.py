@@ -98,7 +98,7 @@ def test_a_rate_limit_is_named_and_a_login_is_advised(message):
     scene.pod("web", {"state": waiting("ErrImagePull", message)})
     [finding] = scene.everything()
     assert finding.summary.endswith("the registry's rate limit is reached (429).")
-    assert "pybernetes up --docker-login" in finding.next
+    assert "pybernetes up --docker-login" in finding.steps[-1]
 
 
 @pytest.mark.parametrize("reported", [APPARMOR, APPARMOR._replace(fix="sudo reboot")])

@@ -131,18 +131,3 @@ def test_no_suggested_command_deletes_data():
     scene.pod("web", {"state": exited(137)}, pod_status={"phase": "Failed", "reason": "Evicted"})
     verbs = [each.next.rpartition(": ")[2].split()[3] for each in scene.everything()]
     assert verbs == ["describe"] * 3
-
-
-@pytest.mark.parametrize(
-    ("api_version", "kind", "end"),
-    [
-        ("example.com/v1", "Database", ": kubectl -n shop edit database.example.com/main"),
-        ("example.com/v1", "--server=a", "."),
-        ("v1", "Node", "."),
-    ],
-)
-def test_a_pod_of_another_controller_is_changed_through_its_owner(api_version, kind, end):
-    owner = {"apiVersion": api_version, "kind": kind, "name": "main", "controller": True}
-    scene, state = Scene(), {"waiting": {"reason": "RunContainerError", "message": "not found"}}
-    scene.pod("db", {"state": state}, meta={"ownerReferences": [owner]})
-    assert scene.everything()[0].next.endswith(f'{kind} "main" manages it{end}')

@@ -219,8 +219,8 @@ def test_an_hpa_needs_requests_in_the_pods_and_not_only_in_the_template():
     hpa(scene)
     scene.pod("web-a", owner=owner)
     assert [each.next for each in scene.everything()] == [
-        "Give the container a cpu request, for example:"
-        " kubectl -n shop set resources deployment/web -c main --requests=cpu=100m"
+        "Give the container a cpu request; the amount is an example. This replaces the Deployment's"
+        " pods: kubectl -n shop set resources deployment/web -c main --requests=cpu=100m"
     ]
     scene.pod("web-a", owner=owner, container={"resources": {"requests": {"cpu": "1"}}})
     assert scene.everything() == []
