@@ -7,8 +7,7 @@ from typing import cast
 class BatchingProtocol(asyncio.Protocol):
     """A connection that can hold a complete message until all ready sockets have been read.
 
-    Writes in a row find their peers awake and the processor's caches warm. Under load, that saves
-    a fifth of the CPU time of a request over TLS.
+    Writes in a row find their peers awake and the processor's caches warm, which saves CPU time.
     """
 
     def __init__(self) -> None:
@@ -23,6 +22,6 @@ class BatchingProtocol(asyncio.Protocol):
 
     def _write(self, data: bytes = b"") -> None:
         """Write what is held, and then `data`."""
-        if not self._transport.is_closing():
+        if (data or self._held) and not self._transport.is_closing():
             data, self._held = self._held + data, b""
             self._transport.write(data)

@@ -191,7 +191,7 @@ class Http1Client(BatchingProtocol):
             hop += b"Connection: close\r\n"
         elif is_http_10:
             hop += b"Connection: keep-alive\r\n"
-        # The gateway's own responses are never held: the client's EOF may be next.
+        # A response that needs no backend is not held: the client's EOF may be read next.
         write = self._write_soon if is_end and not self._is_advancing else self._write
         write(http1.format_response(response, hop, body))
         if is_end:

@@ -81,7 +81,6 @@ async def test_a_post_survives_a_pooled_connection_that_ends_as_it_arrives(
     lab: Lab, farewell: bytes
 ) -> None:
     backend = await lab.backend()
-    lab.serve(rule())
     client = await lab.client(GET)
     pooled, _, _ = await backend.request()
     pooled.send(OK)
@@ -93,6 +92,19 @@ async def test_a_post_survives_a_pooled_connection_that_ends_as_it_arrives(
     fresh, _, body = await backend.request()
     fresh.send(OK)
     assert (body, await client.status(), await pooled.rest()) == (b"once", 200, b"")
+
+
+async def test_a_response_before_the_end_of_an_upload_closes_cleanly(
+    lab: Lab, caplog: pytest.LogCaptureFixture
+) -> None:
+    backend = await lab.backend()
+    client = await lab.client(
+        b"POST / HTTP/1.1\r\nHost: shop\r\nConnection: close\r\nContent-Length: 9\r\n\r\nabc"
+    )
+    wire = await backend.accepted.get()
+    await wire.head()
+    wire.send(OK)
+    assert (await client.status(), await client.rest(), caplog.text) == (200, b"", "")
 
 
 async def test_a_long_pipeline_is_served_completely(lab: Lab) -> None:
