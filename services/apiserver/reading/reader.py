@@ -192,6 +192,8 @@ class Reader:
         cache = self._caches.of(stored)
         if options.limit <= 0 and selection.selects_all and not start:
             return Listed(tuple(cache.segments(prefix)), cache.revision)
+        # Also before the scan, during which an object that the snapshot lacks may be repaired.
+        self._caches.unreadable.check(stored, selection.namespace, selection.name)
         objects, revision = cache.snapshot(), cache.revision
         result_page = await page(
             objects, prefix, selection, options.limit, start, options.page_bytes
