@@ -58,7 +58,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
             waiting.message.partition(", but ")[0],
             f"{host_restrictions.WITHOUT_PRIVILEGES}.",
         ]
-        step = steps.on_host("On the node's host", restriction.fix)
+        step = steps.on_host("Lift the restriction on the node's host", restriction.fix)
         return Cause("HostRestriction", summary, (Ref.of(run.pod),), evidence, step)
     if waiting is not None and waiting.reason != "CrashLoopBackOff" and waiting.message:
         return _cannot_start(inquiry, run, waiting.reason, waiting.message)

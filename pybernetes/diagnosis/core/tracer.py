@@ -58,7 +58,7 @@ def restriction(
 def step(restriction: Restriction) -> Steps:
     """Return the advice for a failure that the tracer may have caused."""
     return steps.on_host(
-        "If that is the cause, leave the tracer. On the node's host", restriction.fix
+        "If that is the cause, leave the tracer on the node's host", restriction.fix
     )
 
 

@@ -66,7 +66,7 @@ def test_limits_are_explained_and_the_cluster_is_told_to_restart(pyb_factory):
 
         evidence, step = why("refused")
         assert evidence == [f"{refused} {NAMESPACE_LIMIT.cause}."]
-        assert f"host: {NAMESPACE_LIMIT.fix} && sudo usermod --add-subuids " in step
+        assert f"all pods: {NAMESPACE_LIMIT.fix} && sudo usermod --add-subuids " in step
         assert step.endswith("pybernetes up")
         cause = f"It is not PID 1: it runs under a tracer, because {NAMESPACE_LIMIT.cause}."
         assert why("init") == ([cause], step)

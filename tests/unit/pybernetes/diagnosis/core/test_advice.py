@@ -265,3 +265,26 @@ def test_a_snapshot_whose_lookups_are_never_read_does_not_grow():
         scene.pod(f"db-{number}", crashing(), meta=owned_by("a.io/v1", "Db", str(number)))
     assert all("manages" in each.evidence[-1] for each in scene.everything())
     assert len(scene.snapshot.lookups) == LOOKUPS_MAX
+
+
+def test_a_paused_deployment_is_resumed_after_the_edit():
+    scene = Scene()
+    deployment = scene.workload("Deployment", "web", {}, {"paused": True})
+    scene.pod("web", CANNOT_RUN, owner=scene.workload("ReplicaSet", "web-1", {}, owner=deployment))
+    assert scene.everything()[0].next.endswith("&& kubectl -n shop rollout resume deployment/web")
+
+
+def test_a_stateful_set_is_recreated_without_its_pods():
+    scene = Scene()
+    owner = scene.workload("StatefulSet", "db", {})
+    scene.event(owner, "FailedCreate", "Create Claim data-db-0 failed")
+    [finding] = scene.everything()
+    assert "its pods keep running" in finding.next
+    assert "--cascade=orphan" in finding.next
+
+
+def test_an_api_service_is_deleted_only_as_a_last_resort():
+    scene = Scene()
+    status = {"conditions": [condition("NamespaceDeletionDiscoveryFailure", "True")]}
+    scene.add("Namespace", "shop", meta=deleted()["metadata"], status=status)
+    assert [each.split()[0] for each in scene.everything()[0].steps] == ["Repair", "If"]

@@ -109,7 +109,7 @@ def test_a_restriction_of_the_host_is_reported_with_this_releases_fix(reported):
     )
     [finding] = scene.everything()
     assert finding.summary == f'Container "main" cannot start on its node: {APPARMOR.cause}.'
-    assert finding.next == f"On the node's host: {APPARMOR.fix}"
+    assert finding.next == f"Lift the restriction on the node's host: {APPARMOR.fix}"
 
 
 @pytest.mark.parametrize(

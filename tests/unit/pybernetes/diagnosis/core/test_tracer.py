@@ -8,7 +8,7 @@ from tests.support.scenes import Scene, crashing
 
 NOT_ISOLATED = f"The container runs under a tracer, without isolation or limits, because {APPARMOR}"
 REFUSED = "The tracer refused 'ptrace'. The container is traced"
-WAY_OUT = f"If that is the cause, leave the tracer. On the node's host: {APPARMOR.fix}"
+WAY_OUT = f"If that is the cause, leave the tracer on the node's host: {APPARMOR.fix}"
 
 
 def finding_with(reason, message, *, age=1, loop_age=60):
