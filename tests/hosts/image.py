@@ -13,6 +13,8 @@ import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from packaging.requirements import Requirement
+
 from tests.support.image_layers import Entry, digest_of, layer
 from tests.support.paths import ROOT
 
@@ -117,7 +119,12 @@ def _build_system(directory: Path, requirements: list[str]) -> None:
 
 
 def _download(wheels: Path, requirements: list[str]) -> None:
-    pip, common = (sys.executable, "-m", "pip", "--quiet"), ("-c", ROOT / "constraints.txt")
+    # pip evaluates markers for the Python that it runs on, whatever `--python-version` says.
+    pins = map(Requirement, (ROOT / "constraints.txt").read_text().splitlines())
+    guest = {"python_version": PYTHON, "python_full_version": f"{PYTHON}.0"}
+    lines = (f"{x.name}{x.specifier}\n" for x in pins if not x.marker or x.marker.evaluate(guest))
+    (constraints := wheels.with_name("constraints.txt")).write_text("".join(lines))
+    pip, common = (sys.executable, "-m", "pip", "--quiet"), ("-c", constraints)
     # pysyncobj is published only as an sdist
     run(*pip, "wheel", "--use-pep517", *common, "--wheel-dir", wheels, "pysyncobj")
     (wheels / "requirements.txt").write_text("\n".join(requirements))

@@ -81,7 +81,8 @@ def test_restarted_supervisor_adopts_cgroups_and_down_removes_them(vm):
     assert output.splitlines()[-2:] == [str(64 << 20), str(32 << 20)]
     assert vm.root(SCOPES) == scope
     vm.user(f"""pybernetes down --purge; eventually bash -c "! {SCOPES} | grep ." """)
-    assert vm.root("ls ~dev/.local/state/pybernetes/data-dirs") == ""
+    hidden_from_pods = vm.root("readlink ~dev/.local/state/pybernetes/data-dirs/*")
+    assert hidden_from_pods == "/home/dev/.local/share/pybernetes/images"
     vm.root("eventually sh -c '! loginctl show-user dev'")
 
 
