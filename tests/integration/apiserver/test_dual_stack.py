@@ -92,8 +92,9 @@ def history(request: Callable[..., Any], seed: int, *, checks_addresses: bool) -
     """Write one Service several times; yield each change with its result.
 
     No address is requested after its release: kube-apiserver may still report it as allocated.
+    An update names its resourceVersion, or kube-apiserver may allocate twice for it.
     """
-    rng, path = random.Random(seed), f"{SERVICES}/a"
+    rng, path, metadata = random.Random(seed), f"{SERVICES}/a", {"name": "a"}
     stored: dict[str, Any] = {}
     numbers = range(10 + 4 * seed, 14 + 4 * seed)
     families = [f"10.0.0.{n}" for n in numbers], [f"fd00:10::{n:x}" for n in numbers]
@@ -111,8 +112,9 @@ def history(request: Callable[..., Any], seed: int, *, checks_addresses: bool) -
         if is_moved and (stored.get("clusterIP") or spec.get("type") == "ExternalName"):
             continue  # invalid; kube-apiserver allocates before it validates, and may then panic
         method, url = ("PUT", path) if stored else ("POST", SERVICES)
-        status, reply = request(method, url, service("a", **spec))
+        status, reply = request(method, url, {**service("a", **spec), "metadata": metadata})
         if status < 300:
+            metadata["resourceVersion"] = reply["metadata"]["resourceVersion"]
             stored = {k: v for k, v in reply["spec"].items() if k in (*FIELDS, "selector")}
         if checks_addresses:
             assert allocated(request, "a") == sorted({*stored.get("clusterIPs", ())} - {"None"})

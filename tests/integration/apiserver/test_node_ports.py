@@ -163,8 +163,12 @@ def is_invalid(spec: dict[str, Any], stored: dict[str, Any], change: dict[str, A
 
 
 def history(server: ApiServerProcess, seed: int) -> Iterator[Any]:
-    """Write two Services several times; yield each change with its result."""
-    rng, stored, chosen = random.Random(seed), {"a": {}, "b": {}}, {}
+    """Write two Services several times; yield each change with its result.
+
+    An update names its resourceVersion. Without one, kube-apiserver may allocate for an outdated
+    Service from its cache, try again, and then refuse the port that it has just allocated.
+    """
+    rng, stored, chosen, versions = random.Random(seed), {"a": {}, "b": {}}, {}, {}
 
     def masked(port: int | None) -> Any:
         return chosen.setdefault(port, len(chosen)) if port and port not in REQUESTED else port
@@ -175,8 +179,10 @@ def history(server: ApiServerProcess, seed: int) -> Iterator[Any]:
         if is_invalid(spec, stored[name], change):
             continue
         method, url = ("PUT", f"{SERVICES}/{name}") if stored[name] else ("POST", SERVICES)
-        status, reply = server.request(method, url, {"metadata": {"name": name}, "spec": spec})
+        metadata = {"name": name, "resourceVersion": versions.get(name)}
+        status, reply = server.request(method, url, {"metadata": metadata, "spec": spec})
         if status < 300:
+            versions[name] = reply["metadata"]["resourceVersion"]
             spec = stored[name] = reply["spec"]
             numbers = [spec.get("healthCheckNodePort"), *(x.get("nodePort") for x in spec["ports"])]
             yield name, [*change], status, sorted(spec), [*map(masked, numbers)]
