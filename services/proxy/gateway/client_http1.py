@@ -191,6 +191,8 @@ class Http1Client(BatchingProtocol):
             hop += b"Connection: close\r\n"
         elif is_http_10:
             hop += b"Connection: keep-alive\r\n"
+        if is_end and self._is_last:
+            tcp.hold_until_fin(self._transport)
         # A response that needs no backend is not held: the client's EOF may be read next.
         write = self._write_soon if is_end and not self._is_advancing else self._write
         write(http1.format_response(response, hop, body))

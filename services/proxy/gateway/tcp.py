@@ -23,6 +23,16 @@ def has_unacknowledged_bytes(transport: asyncio.Transport) -> bool:
     return any(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4)))
 
 
+def hold_until_fin(transport: asyncio.Transport) -> None:
+    """Make the kernel send the end of the next write together with the FIN, which must follow soon.
+
+    The event loop closes a socket in a later iteration. A client that has its response by then
+    closes first, keeps its port in TIME_WAIT for a minute, and under load runs out of ports.
+    """
+    if not transport.is_closing() and transport.can_write_eof():  # TLS waits for the peer's alert
+        transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+
+
 def half_close(transport: asyncio.Transport) -> None:
     """Send a FIN after the buffered data."""
     try:

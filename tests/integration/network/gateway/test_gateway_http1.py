@@ -1,12 +1,14 @@
 """HTTP/1.1 through the gateway, byte for byte: forwarding, framing, streaming and limits."""
 
 import asyncio
+import select
 import socket
 
 import pytest
 
 from pybernetes.component.metrics import exposition
 from pybernetes.services.proxy.core.gateway.model import HeaderChanges, Redirect, Target
+from pybernetes.services.proxy.gateway.tcp import has_peer_closed
 from tests.support.gateway_lab import GET, OK, Lab, Wire, gateway_lab, rule, target
 from tests.support.waiting import eventually
 
@@ -105,6 +107,22 @@ async def test_a_response_before_the_end_of_an_upload_closes_cleanly(
     await wire.head()
     wire.send(OK)
     assert (await client.status(), await client.rest(), caplog.text) == (200, b"", "")
+
+
+@pytest.mark.parametrize("path", [b"/", b"/closed"])
+async def test_the_gateway_closes_before_the_client_can(lab: Lab, path: bytes) -> None:
+    lab.serve(rule("/closed", status=403), rule())
+    backend = await lab.backend()
+    client = await lab.client(b"GET %b HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n" % path)
+    client.writer.transport.pause_reading()
+    sock = client.writer.get_extra_info("socket")
+    if path == b"/":
+        (await backend.request())[0].send(OK)
+    while not select.select([sock], [], [], 0)[0]:  # noqa: ASYNC110 (checks in every iteration)
+        await asyncio.sleep(0)
+    assert has_peer_closed(sock)
+    client.writer.transport.resume_reading()
+    assert await client.status() == (200 if path == b"/" else 403)
 
 
 async def test_a_long_pipeline_is_served_completely(lab: Lab) -> None:
