@@ -8,6 +8,7 @@ import argparse
 import glob
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -79,7 +80,8 @@ def one_round(side: str, proot: str, checkout: Path) -> list[float]:
         shared = [each for each in {*SYSTEM} if os.path.exists(each) and not os.path.islink(each)]
         if side == "proot":
             binds = [f"--bind={each}" for each in (*shared, "/dev", "/proc", "/sys")]
-            return measure([proot, f"--rootfs={home}/layer", "--cwd=/", *binds], home, "/tmp/data")
+            command = [shutil.which(proot) or proot, f"--rootfs={home}/layer", "--cwd=/", *binds]
+            return measure(command, home, "/tmp/data")
         mounts = [{"source": each, "target": each, "read_only": True} for each in shared]
         spec = {"mode": "traced", "layers": [f"{home}/layer"], "mounts": mounts}
         spec |= {"scratch": f"{home}/scratch", "ports": f"{home}/ports"}
