@@ -43,8 +43,8 @@ pattern.
 """
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
-PROGRAMS = ("api_fuzz", "dra_driver", "robustness", "simulated_store")
-VARIABLE = r"PYBERNETES_(?:DATA_DIR|TRANSPORT|KIND_\w+|GRPC_)"
+PROGRAMS = ("api_fuzz", "dra_driver", "pod_signer", "robustness", "simulated_store")
+VARIABLE = r"PYBERNETES_(?:DATA_DIR|TRANSPORT|IMAGE_STORE|ENVTEST_CONTROLLERS|KIND_\w+|GRPC_)"
 
 Api = dict[str, list[str]]
 Entries = Iterator[tuple[str, Iterable[str]]]
