@@ -6,11 +6,15 @@ import os
 import re
 from collections.abc import Mapping
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations import faults
 
 from .namespace import Namespace
+
+_BUILDS: WeakKeyDictionary[object, dict[str, tuple[tuple[str, ...], str]]] = WeakKeyDictionary()
+"""For each cluster and tag, the arguments of the last build, and its error, if any."""
 
 
 async def build(
@@ -32,15 +36,16 @@ async def build(
     words = _arguments(path, file, target, build_args or {})
     name = "-".join(re.findall("[a-z0-9]+", os.path.basename(words[-1]).lower())) or "image"
     tag = tag or f"{name}:{hashlib.sha256(ascii(words).encode()).hexdigest()[:12]}"
-    if cluster.builds.get(tag, (None,))[0] != words:
+    builds = _BUILDS.setdefault(cluster, {})
+    if builds.get(tag, (None,))[0] != words:
         data_dir = cluster.kubeconfig.parent if cluster.container else cluster.spec.data_dir
         command = ("build", f"--data-dir={data_dir}", f"--tag={tag}", *words)
         try:
             await asyncio.to_thread(faults.run, *command)
-            cluster.builds[tag] = words, ""
+            builds[tag] = words, ""
         except ClusterError as error:
-            cluster.builds[tag] = words, str(error)
-    if failure := cluster.builds[tag][1]:
+            builds[tag] = words, str(error)
+    if failure := builds[tag][1]:
         raise ClusterError(failure)
     return tag
 

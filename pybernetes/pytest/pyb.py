@@ -82,8 +82,6 @@ class Cluster:
         self._access: Access | None = None
         self._components: Components | None = None
         self.operators: list[teardown.Started] = []
-        self.builds: dict[str, tuple[Sequence[str], str]] = {}
-        """The arguments of the last `Pyb.build` of each image, and its error, if any."""
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
