@@ -1,6 +1,7 @@
 """Pod certificates and ClusterTrustBundles on Kubernetes 1.37, with the sample signer."""
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -37,7 +38,8 @@ def peer(*files):
 ONCE = """
 bundles = [[name] for name in os.listdir("/v/tls") if name.endswith(".bundle")]
 names = [peer(*files)["subjectAltName"][0][1] for files in (["tls.crt", "tls.key"], *bundles)]
-print(json.dumps([names, oct(os.stat("/v/tls/tls.key").st_mode & 0o777)]))
+key = os.stat("/v/tls/tls.key")
+print(json.dumps([names, oct(key.st_mode & 0o777), key.st_gid]))
 """
 FOLLOW = """
 last = None
@@ -82,11 +84,13 @@ def test_pod_waits_for_its_signer_and_verifies_its_certificates(cluster: LocalCl
     split = {"keyType": "ED25519", "keyPath": "tls.key", "certificateChainPath": "tls.crt"}
     bundles = ({"keyType": x, "credentialBundlePath": f"{x}.bundle"} for x in KEY_TYPES)
     volumes = tls(name, split, *bundles)
-    apply(cluster, pod("once", HANDSHAKE + ONCE, volumes, securityContext={"fsGroup": 1000}))
+    apply(cluster, pod("once", HANDSHAKE + ONCE, volumes, securityContext={"fsGroup": 2345}))
     until(lambda: f"waits for a certificate from the signer {name}" in why(cluster, "once"))
     with signer(cluster, name):
-        names, mode = json.loads(wait_for_logs(cluster, "once"))
-    assert (names, mode) == (["spiffe://cluster.local/ns/default/sa/default"] * 7, "0o640")
+        names, mode, group = json.loads(wait_for_logs(cluster, "once"))
+    assert names == ["spiffe://cluster.local/ns/default/sa/default"] * 7
+    has_group = os.geteuid() == 0 or group == 2345  # without root, only the tracer applies fsGroup
+    assert mode == ("0o640" if has_group else "0o600")
 
 
 def test_running_pod_follows_bundles_and_gets_a_certificate_after_a_restart_of_its_node(
