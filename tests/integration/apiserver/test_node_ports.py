@@ -1,5 +1,6 @@
 """Node ports: the same results as kube-apiserver, and the repair of what was stored earlier."""
 
+import itertools
 import random
 import shutil
 from collections.abc import Iterator
@@ -162,6 +163,10 @@ def is_invalid(spec: dict[str, Any], stored: dict[str, Any], change: dict[str, A
     return len(set(requested)) < len(requested)
 
 
+def node_ports(spec: dict[str, Any]) -> list[int | None]:
+    return [spec.get("healthCheckNodePort"), *(x.get("nodePort") for x in spec.get("ports", ()))]
+
+
 def history(server: ApiServerProcess, seed: int) -> Iterator[Any]:
     """Write two Services several times; yield each change with its result.
 
@@ -169,9 +174,10 @@ def history(server: ApiServerProcess, seed: int) -> Iterator[Any]:
     Service from its cache, try again, and then refuse the port that it has just allocated.
     """
     rng, stored, chosen, versions = random.Random(seed), {"a": {}, "b": {}}, {}, {}
+    labels = itertools.count()
 
     def masked(port: int | None) -> Any:
-        return chosen.setdefault(port, len(chosen)) if port and port not in REQUESTED else port
+        return chosen.setdefault(port, next(labels)) if port and port not in REQUESTED else port
 
     for name in rng.choices("aab", k=10):
         change = changes(rng, stored[name])
@@ -184,8 +190,9 @@ def history(server: ApiServerProcess, seed: int) -> Iterator[Any]:
         if status < 300:
             versions[name] = reply["metadata"]["resourceVersion"]
             spec = stored[name] = reply["spec"]
-            numbers = [spec.get("healthCheckNodePort"), *(x.get("nodePort") for x in spec["ports"])]
-            yield name, [*change], status, sorted(spec), [*map(masked, numbers)]
+            yield name, [*change], status, sorted(spec), [*map(masked, node_ports(spec))]
+            for released in chosen.keys() - {*node_ports(stored["a"]), *node_ports(stored["b"])}:
+                del chosen[released]  # either server may happen to choose it again
         else:
             words = reply["message"].split()
             yield name, [*change], status, [w for w in words if not w.strip(":,]").isdigit()]
