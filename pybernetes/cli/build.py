@@ -17,7 +17,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from .arguments import Commands, data_dir, existing
 
 if TYPE_CHECKING:
-    from pybernetes.engine.build.builder import Request
+    from pybernetes.engine.builder.builder import Request
 
 FILE_BYTES_MAX = 1 << 20
 """The limit of a Dockerfile, a .dockerignore and a secret."""
@@ -60,7 +60,7 @@ def _build(arguments: argparse.Namespace) -> int:
 
 def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Path | None) -> None:
     """Build for a cluster, or into the archive `to`. Raises ClusterError."""
-    from pybernetes.engine.build.core.dockerfile import BuildError
+    from pybernetes.engine.builder.core.dockerfile import BuildError
     from pybernetes.engine.core.references import parse
     from pybernetes.operations.build import build_archive, build_for_cluster
 
@@ -91,9 +91,9 @@ def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Pat
 
 
 def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Request":
-    from pybernetes.engine.build.builder import Request
-    from pybernetes.engine.build.core.dockerfile import lines_of, parse
-    from pybernetes.engine.build.core.patterns import Rules
+    from pybernetes.engine.builder.builder import Request
+    from pybernetes.engine.builder.core.dockerfile import lines_of, parse
+    from pybernetes.engine.builder.core.patterns import Rules
 
     candidates = (Path(f"{file}.dockerignore"), context / ".dockerignore")
     ignore_file = next(filter(os.path.exists, candidates), None)
@@ -114,7 +114,7 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
 
 
 def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
-    from pybernetes.engine.build.core.steps import options_of
+    from pybernetes.engine.builder.core.steps import options_of
 
     for text in texts:
         with _explained("--secret"):
@@ -135,7 +135,7 @@ def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
 
 def output_of(text: str) -> Path:
     """Parse --output, which may also have Docker's form. Raises ClusterError."""
-    from pybernetes.engine.build.core.steps import options_of
+    from pybernetes.engine.builder.core.steps import options_of
 
     with _explained("--output"):
         options = options_of(text) if text.startswith(("type=", "dest=")) else {"dest": text}

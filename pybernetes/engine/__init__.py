@@ -26,6 +26,6 @@ Without an image, a container runs on the host's files, less those that its spec
 
 `shim`, `spec`, `images/unpack.py` and `images/merged.py` run on a bare interpreter. They import
 only a little of the standard library, and such modules of `pybernetes.linux`. `core` is pure,
-`host` has the directories, users and restrictions of the machine, and `build` makes images from
+`host` has the directories, users and restrictions of the machine, and `builder` makes images from
 Dockerfiles.
 """

@@ -16,9 +16,9 @@ from tempfile import gettempdir, mkdtemp
 
 from pybernetes.cluster import data_dirs, host_isolation
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.engine.build.bases import Sources
-from pybernetes.engine.build.builder import Request, build
-from pybernetes.engine.build.cache import Cache
+from pybernetes.engine.builder.bases import Sources
+from pybernetes.engine.builder.builder import Request, build
+from pybernetes.engine.builder.cache import Cache
 from pybernetes.engine.host import folders, privileges, recording, restrictions, user_namespace
 from pybernetes.engine.images import location
 from pybernetes.engine.images.export import export

@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.engine.build.cache import Cache
+from pybernetes.engine.builder.cache import Cache
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import DIGEST, parse
 from pybernetes.engine.images import load, location

@@ -7,7 +7,7 @@
 - `seals/LAYER`: its `Seal`. Up to version 0.3.0 there were none, and names had no `kind`
 - `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
-- `builds/`: the build cache (`build/cache.py`), whose layers expire like those of no cluster
+- `builds/`: the build cache (`builder/cache.py`), whose layers expire like those of no cluster
 
 Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
 requires an exclusive lock. There are no reference counts that a crash could corrupt.

@@ -255,7 +255,7 @@ class LocalImages:
 
     async def remove_cached(self) -> None:
         """Remove the layers that no cluster refers to, and the cache mounts of builds."""
-        from pybernetes.engine.build.cache import Cache  # only under disk pressure
+        from pybernetes.engine.builder.cache import Cache  # only under disk pressure
 
         if self._mode != NEVER:
             await in_thread(Cache(self.store.layers).trim_mounts, keep_bytes=0)

@@ -4,11 +4,11 @@ import stat
 
 import pytest
 
-from pybernetes.engine.build.core.dockerfile import BuildError, parse
-from pybernetes.engine.build.core.patterns import Rules
-from pybernetes.engine.build.core.settings import Settings
-from pybernetes.engine.build.core.steps import changed_mode
-from pybernetes.engine.build.core.words import expand
+from pybernetes.engine.builder.core.dockerfile import BuildError, parse
+from pybernetes.engine.builder.core.patterns import Rules
+from pybernetes.engine.builder.core.settings import Settings
+from pybernetes.engine.builder.core.steps import changed_mode
+from pybernetes.engine.builder.core.words import expand
 
 TEXT = "# escape=`\nFROM a\nENV A=é `\n  # comment\n\n  B=c:\\\nRUN <<-'END'\n\techo $A\n\tEND\n"
 

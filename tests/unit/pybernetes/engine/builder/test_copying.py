@@ -6,11 +6,11 @@ import tarfile
 
 import pytest
 
-from pybernetes.engine.build.copying import Copier
-from pybernetes.engine.build.core.dockerfile import BuildError, parse
-from pybernetes.engine.build.core.patterns import Rules
-from pybernetes.engine.build.core.settings import Settings
-from pybernetes.engine.build.files import of_context, of_layers
+from pybernetes.engine.builder.copying import Copier
+from pybernetes.engine.builder.core.dockerfile import BuildError, parse
+from pybernetes.engine.builder.core.patterns import Rules
+from pybernetes.engine.builder.core.settings import Settings
+from pybernetes.engine.builder.files import of_context, of_layers
 from tests.support.image_layers import Entry, layer
 
 GROUP = os.getegid()
