@@ -1,87 +1,117 @@
-"""Writes a container's log file in CRI format: each line with its time and stream."""
+"""Writes a container's log file in the CRI format.
+
+An entry is `TIMESTAMP STREAM TAG TEXT` and a newline. The tag is F if the text ends a line of the
+container's output, and P if the text is only a part of a line.
+
+Source: containerd, internal/cri/io/logger.go (redirectLogs).
+"""
 
 import os
 import time
-from collections.abc import Iterator
 from contextlib import suppress
 
 LINE_BYTES_MAX = 16 << 10
-"""A longer line is written in parts, all but the last marked P."""
+"""A longer line is split into several entries."""
+FULL_TAG = b"F "
+PARTIAL_TAG = b"P "
+SECOND_NS = 10**9
 
 
 class Log:
-    """Writes `path`, rotating it at `bytes_max` to `path.1`, that to `path.2`, and so on."""
+    """Writes `path`, and rotates it at `bytes_max`: `path.1` is the newest rotated file."""
 
     def __init__(self, path: str, bytes_max: int, files_max: int, link: str = "") -> None:
-        """`link` is kept as a hard link to the current file."""
+        """`link` is kept as a hard link to the current file, for log collectors."""
         self.path = path
         self.link = link
-        self.bytes_max = bytes_max
-        self.files_max = files_max
-        self.begin_file()
-        self.partial = {"stdout": b"", "stderr": b""}
+        self._bytes_max = bytes_max
+        self._files_max = files_max
+        self._unfinished_lines = {"stdout": b"", "stderr": b""}
+        self._open_file()
 
     def feed(self, stream: str, data: bytes) -> None:
-        """Write the complete lines and buffer the remainder."""
-        *lines, rest = (self.partial[stream] + data).split(b"\n")
-        head = f"{now()} {stream} ".encode()
-        out = [part for line in lines for part in parts(head, line)]
-        while len(rest) > LINE_BYTES_MAX:
-            out.append(b"%sP %s\n" % (head, rest[:LINE_BYTES_MAX]))
-            rest = rest[LINE_BYTES_MAX:]
-        self.partial[stream] = rest
-        if out:
-            self.write(b"".join(out))
+        """Log the lines that `data` completes, and buffer the rest."""
+        output = self._unfinished_lines[stream] + data
+        tagged_texts, unfinished_line = _split_output(output)
+        self._unfinished_lines[stream] = unfinished_line
+        self._write_entries(stream, tagged_texts)
 
     def end(self, stream: str) -> None:
-        """Flush an unterminated line as a partial entry, so that readers add no newline."""
-        if self.partial[stream]:
-            self.write(b"%s %s P %s\n" % (now().encode(), stream.encode(), self.partial[stream]))
-            self.partial[stream] = b""
+        """Log a stream's unfinished line as partial, so that readers add no newline."""
+        line = self._unfinished_lines[stream]
+        self._unfinished_lines[stream] = b""
+        if line:
+            self._write_entries(stream, _split_line(line, last_tag=PARTIAL_TAG))
 
-    def write(self, entries: bytes) -> None:
-        """Append entries, or drop them if the disk is full: that must not end the container."""
-        with suppress(OSError):
-            if self.file.closed:  # the last rotation could not create the next file
-                self.begin_file()
-            if (count := self.file.write(entries)) < len(entries):
-                self.file.truncate(self.file.tell() - count)  # leave no torn entry
-            elif self.file.tell() >= self.bytes_max:
-                self.rotate()
+    def _write_entries(self, stream: str, tagged_texts: list[bytes]) -> None:
+        if not tagged_texts:
+            return
+        prefix = f"{now()} {stream}".encode()
+        entries = [b"%s %s\n" % (prefix, text) for text in tagged_texts]
+        with suppress(OSError):  # a full disk loses the entries, but must not end the container
+            self._append(b"".join(entries))
 
-    def rotate(self) -> None:
-        """Start a new file, dropping the oldest if there are too many."""
+    def _append(self, entries: bytes) -> None:
+        if self.file.closed:  # the last rotation could not create the next file
+            self._open_file()
+        written_bytes = self.file.write(entries)
+        if written_bytes < len(entries):
+            self.file.truncate(self.file.tell() - written_bytes)  # leave no torn entry
+        elif self.file.tell() >= self._bytes_max:
+            self._rotate()
+
+    def _rotate(self) -> None:
+        """Start a new file, and drop the oldest file if there are too many."""
         self.file.close()
-        for number in range(self.files_max - 1, 0, -1):
-            with suppress(FileNotFoundError):
-                older = f".{number - 1}" if number > 1 else ""
-                os.rename(self.path + older, f"{self.path}.{number}")
-        self.begin_file()
+        for age in reversed(range(self._files_max - 1)):
+            with suppress(FileNotFoundError):  # the log has not been rotated that often yet
+                os.rename(self._path_at(age), self._path_at(age + 1))
+        self._open_file()
 
-    def begin_file(self) -> None:
-        """Open the current file, and link it for log collectors."""
+    def _path_at(self, age: int) -> str:
+        """Return the path of the file that has been rotated `age` times."""
+        return f"{self.path}.{age}" if age else self.path
+
+    def _open_file(self) -> None:
         self.file = open(self.path, "ab", buffering=0)  # noqa: SIM115 (open until it is full)
+        if self.link:
+            self._update_link()
+
+    def _update_link(self) -> None:
+        """Link the current file into the collectors' directory, which containers may mount."""
         directory = os.path.dirname(self.link)
-        # a container may have put a symlink there
-        if self.link and os.path.realpath(directory) == directory:
-            with suppress(
-                OSError
-            ):  # a container may have removed the directory; logging must continue
-                if os.path.lexists(self.link):
-                    os.unlink(self.link)
-                os.link(self.path, self.link)
+        if os.path.realpath(directory) != directory:  # a container has put a symlink there
+            return
+        with suppress(OSError):  # a container may have removed the directory
+            if os.path.lexists(self.link):
+                os.unlink(self.link)
+            os.link(self.path, self.link)
 
 
-def parts(head: bytes, line: bytes) -> Iterator[bytes]:
-    """Yield the log entries of one complete line."""
+def _split_output(output: bytes) -> tuple[list[bytes], bytes]:
+    """Return the `TAG TEXT` of each entry that is complete, and the rest of the output."""
+    *lines, rest = output.split(b"\n")
+    tagged_texts = []
+    for line in lines:
+        tagged_texts += _split_line(line, last_tag=FULL_TAG)
+    while len(rest) > LINE_BYTES_MAX:
+        tagged_texts.append(PARTIAL_TAG + rest[:LINE_BYTES_MAX])
+        rest = rest[LINE_BYTES_MAX:]
+    return tagged_texts, rest
+
+
+def _split_line(line: bytes, *, last_tag: bytes) -> list[bytes]:
+    """Return the `TAG TEXT` of each entry of one line."""
+    tagged_texts = []
     while len(line) > LINE_BYTES_MAX:
-        yield b"%sP %s\n" % (head, line[:LINE_BYTES_MAX])
+        tagged_texts.append(PARTIAL_TAG + line[:LINE_BYTES_MAX])
         line = line[LINE_BYTES_MAX:]
-    yield b"%sF %s\n" % (head, line)
+    tagged_texts.append(last_tag + line)
+    return tagged_texts
 
 
 def now() -> str:
     """Return the time as RFC 3339 with nanoseconds."""
-    nanoseconds = time.time_ns()
-    stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(nanoseconds // 10**9))
-    return f"{stamp}.{nanoseconds % 10**9:09d}Z"
+    seconds, nanoseconds = divmod(time.time_ns(), SECOND_NS)
+    date_and_time = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
+    return f"{date_and_time}.{nanoseconds:09d}Z"
