@@ -1,7 +1,7 @@
 """Writes a container's log file in the CRI format.
 
 An entry is `TIMESTAMP STREAM TAG TEXT` and a newline. The tag is F if the text ends a line of the
-container's output, and P if the text is only a part of a line.
+container's output, and P if the text is only a part of a line. A line ends with LF or CRLF.
 
 Source: containerd, internal/cri/io/logger.go (redirectLogs).
 """
@@ -9,12 +9,15 @@ Source: containerd, internal/cri/io/logger.go (redirectLogs).
 import os
 import time
 from contextlib import suppress
+from functools import lru_cache
 
 LINE_BYTES_MAX = 16 << 10
 """A longer line is split into several entries."""
 FULL_TAG = b"F "
 PARTIAL_TAG = b"P "
 SECOND_NS = 10**9
+CLOCK_TICK_NS_MAX = 10**7
+"""The resolution of the coarsest clock, which counts the jiffies of a 100 Hz kernel."""
 
 
 class Log:
@@ -27,6 +30,7 @@ class Log:
         self._bytes_max = bytes_max
         self._files_max = files_max
         self._unfinished_lines = {"stdout": b"", "stderr": b""}
+        self._next_timestamp_ns = 0
         self._open_file()
 
     def feed(self, stream: str, data: bytes) -> None:
@@ -46,10 +50,26 @@ class Log:
     def _write_entries(self, stream: str, tagged_texts: list[bytes]) -> None:
         if not tagged_texts:
             return
-        prefix = f"{now()} {stream}".encode()
-        entries = [b"%s %s\n" % (prefix, text) for text in tagged_texts]
+        stream_name = stream.encode()
+        timestamps = self._take_timestamps(len(tagged_texts))
+        entries = [
+            b"%s %s %s\n" % (_format_time(time_ns), stream_name, text)
+            for time_ns, text in zip(timestamps, tagged_texts, strict=True)
+        ]
         with suppress(OSError):  # a full disk loses the entries, but must not end the container
             self._append(b"".join(entries))
+
+    def _take_timestamps(self, count: int) -> range:
+        """Return `count` unused timestamps, a nanosecond apart.
+
+        Readers such as Dagster Pipes join or drop lines that have the same timestamp.
+        """
+        first_ns = time.time_ns()
+        # A coarse clock may not have ticked yet. A larger gap means that the clock was set back.
+        if 0 < self._next_timestamp_ns - first_ns < CLOCK_TICK_NS_MAX:
+            first_ns = self._next_timestamp_ns
+        self._next_timestamp_ns = first_ns + count
+        return range(first_ns, self._next_timestamp_ns)
 
     def _append(self, entries: bytes) -> None:
         if self.file.closed:  # the last rotation could not create the next file
@@ -90,11 +110,12 @@ class Log:
 
 def _split_output(output: bytes) -> tuple[list[bytes], bytes]:
     """Return the `TAG TEXT` of each entry that is complete, and the rest of the output."""
-    *lines, rest = output.split(b"\n")
+    *lines, rest = output.replace(b"\r\n", b"\n").split(b"\n")
     tagged_texts = []
     for line in lines:
         tagged_texts += _split_line(line, last_tag=FULL_TAG)
-    while len(rest) > LINE_BYTES_MAX:
+    # A final CR does not count yet, because the next read may make it a CRLF.
+    while len(rest.removesuffix(b"\r")) > LINE_BYTES_MAX:
         tagged_texts.append(PARTIAL_TAG + rest[:LINE_BYTES_MAX])
         rest = rest[LINE_BYTES_MAX:]
     return tagged_texts, rest
@@ -112,6 +133,14 @@ def _split_line(line: bytes, *, last_tag: bytes) -> list[bytes]:
 
 def now() -> str:
     """Return the time as RFC 3339 with nanoseconds."""
-    seconds, nanoseconds = divmod(time.time_ns(), SECOND_NS)
-    date_and_time = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
-    return f"{date_and_time}.{nanoseconds:09d}Z"
+    return _format_time(time.time_ns()).decode()
+
+
+def _format_time(time_ns: int) -> bytes:
+    seconds, nanoseconds = divmod(time_ns, SECOND_NS)
+    return b"%s.%09dZ" % (_format_second(seconds), nanoseconds)
+
+
+@lru_cache(maxsize=1)
+def _format_second(seconds: int) -> bytes:
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)).encode()
