@@ -31,6 +31,11 @@ class File(NamedTuple):
     """The paths are a link in /proc, which only the kernel can follow."""
 
     @property
+    def exists(self) -> bool:
+        """Whether the last name exists."""
+        return self.found is not None
+
+    @property
     def info(self) -> os.stat_result:
         """Its status on the host. Raises OSError if it does not exist."""
         if self.found is None:

@@ -74,6 +74,11 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
         shared.tofile(file)
 
 
+def link_or_copy(source: str, path: str) -> None:
+    """Create a hard link, or a copy where the file system refuses the link. Raises OSError."""
+    link(source, path, {})
+
+
 def link(source: str, path: str, copies: dict[int, str], *, is_copied: bool = False) -> bool:
     """Link a file and return True, or copy it once for all its names, as on another file system."""
     try:

@@ -4,7 +4,7 @@ import os
 import re
 
 from .credentials import Credentials
-from .root import SHARED, Root
+from .root import SHARED_WITH_HOST, Root
 from .thread import Thread
 
 SUBSTITUTED = re.compile(rb"/proc/(?:\d+/task/)?(\d+)/(status|mountinfo|mounts|loginuid)")
@@ -53,7 +53,7 @@ def _mounts(root: Root, hosts: list[list[bytes]]) -> list[list[bytes]]:
     rows = [row for row in hosts if root.on_host(row[4].rstrip(b"/")) == row[4]]
     first_id = max(int(row[0]) for row in hosts) + 1
     for number, (target, source) in enumerate(root.mounts.items(), first_id):
-        if target in SHARED or target == source:
+        if target in SHARED_WITH_HOST or target == source:
             continue
         top = source = _escaped(source)
         while top and top not in by_path:

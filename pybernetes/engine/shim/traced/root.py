@@ -7,20 +7,18 @@ import errno
 import os
 import re
 from collections.abc import Mapping
-from stat import S_IFDIR, S_ISDIR, S_ISLNK
+from stat import S_ISDIR, S_ISLNK
 
-from pybernetes.linux import ownership_records
 from pybernetes.linux.capabilities import DAC_OVERRIDE
 from pybernetes.linux.mounting import AT_FDCWD
-from pybernetes.linux.ownership_records import Record, can_have_record
+from pybernetes.linux.ownership_records import can_have_record
 
-from ...spec import Spec
 from .files import File
-from .layers import DELETED, SharedFiles, link
+from .layers import DELETED, SharedFiles
 from .thread import PATH_BYTES_MAX, Thread, failure
 
 DEVICES = b"fd full mqueue null ptmx pts random stderr stdin stdout tty urandom zero"
-SHARED = (b"/proc", b"/sys", *(b"/dev/" + each for each in DEVICES.split()))
+SHARED_WITH_HOST = (b"/proc", b"/sys", *(b"/dev/" + each for each in DEVICES.split()))
 """The host's files that an image's container sees."""
 LINKS_MAX, NAME_BYTES_MAX, REFUSALS_MAX = 40, 256, 20
 PROCESS_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(fd/\d+|ns/\w+))")
@@ -28,14 +26,14 @@ PROCESS_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(fd/\d+|ns/
 
 
 class Root:
-    """The root directory and the mounts. Creating it creates the missing mount points."""
+    """The root directory and the mounts."""
 
-    def __init__(self, spec: Spec, container_pid: int) -> None:
-        self._scratch = scratch = os.fsencode(os.path.realpath(spec.scratch))
-        self.programs = scratch + b"/programs"
+    def __init__(self, *, scratch: str, has_image: bool, hostname: str, container_pid: int) -> None:
+        self.scratch = os.fsencode(os.path.realpath(scratch))
+        self.programs = self.scratch + b"/programs"
         """The directory with the copies that `programs.py` makes."""
-        self.shared = SharedFiles(scratch)
-        self.container_pid, self.hostname = container_pid, spec.hostname.encode()
+        self.shared = SharedFiles(self.scratch)
+        self.container_pid, self.hostname = container_pid, hostname.encode()
         self.mounts: dict[bytes, bytes] = {}
         """The host's path of each mount point."""
         self.overlapping: set[bytes] = set()
@@ -43,35 +41,10 @@ class Root:
         self._targets = {b"": b""}
         self._read_only: dict[bytes, bool] = {}
         self._refused: set[str] = set()
-        self._add(b"", scratch + b"/root" if spec.layers else b"")
-        for shared in SHARED:
-            if os.path.lexists(shared):
-                self._make(os.fsdecode(shared), is_directory=os.path.isdir(shared))
-            self._add(shared, shared)
-        if spec.layers:
-            if not os.path.exists(shm := spec.shm or f"{os.path.dirname(spec.ports)}/shm"):
-                os.makedirs(shm, exist_ok=True)
-                ownership_records.write(shm, Record(0, 0, S_IFDIR | 0o1777))
-            self._mount("/dev/shm", shm)
-        files = {path: f"{spec.scratch}/{os.path.basename(path)}" for path in spec.files}
-        for path, source in {**files, **spec.etc}.items():
-            if not os.path.exists(source):
-                with open(source, "w") as file:
-                    file.write(spec.files[path])
-            self._mount(path, source)
-        for index, each in enumerate(spec.mounts_in_order()):
-            source, kept = each.source, f"{spec.scratch}/mount-{index}"
-            if "/.." in source and os.path.isfile(source) and not os.path.exists(kept):
-                link(source, kept, {})  # a subPath of a ConfigMap, which its next update removes
-            source = kept if os.path.exists(kept) else source
-            self._mount(each.target, source, read_only=each.read_only)
-        for path in spec.volumes:  # declared by the image; their contents are kept
-            directory = self._make(path, is_directory=True)
-            self._read_only.setdefault(directory, False)
-        self._make(spec.working_dir or "/", is_directory=True)
-        self._read_only[b""] = spec.read_only_root
+        self.add_mount(b"", self.scratch + b"/root" if has_image else b"")
 
-    def _add(self, target: bytes, source: bytes, *, read_only: bool = False) -> None:
+    def add_mount(self, target: bytes, source: bytes, *, read_only: bool = False) -> None:
+        """Show a real path of the host at a resolved path of the container."""
         for other, its_source in self.mounts.items():
             if other and (_is_below(source, its_source) or _is_below(its_source, source)):
                 self.overlapping |= {other, target}
@@ -79,26 +52,13 @@ class Root:
         if not (read_only and _longest(self._targets, source)):  # in doubt, a file is writable
             self._targets[source] = target
 
-    def _mount(self, target: str, source: str, *, read_only: bool = False) -> None:
-        path = self._make(target, is_directory=os.path.isdir(source))
-        self._add(path, os.fsencode(os.path.realpath(source)).rstrip(b"/"), read_only=read_only)
+    def set_read_only(self, path: bytes, *, read_only: bool) -> None:
+        """Forbid or allow changes below a resolved path. Mounts there keep their own setting."""
+        self._read_only[path] = read_only
 
-    def _make(self, name: str, *, is_directory: bool) -> bytes:
-        """Create a path with its parents, and return it resolved. The host's files stay as is."""
-        path, host, found, _ = self.resolve(os.fsencode(name), Thread(0), must_exist=False)
-        if found:
-            return path
-        parent = self._make(os.fsdecode(os.path.dirname(path)), is_directory=True)
-        if self.on_host(path) == path:
-            os.makedirs(spare := self._scratch + b"/mount-points" + parent, exist_ok=True)
-            self._add(path, os.path.join(spare, os.path.basename(path)))
-        if not os.path.lexists(host := self.on_host(path)):
-            if is_directory:
-                os.makedirs(host, exist_ok=True)
-                ownership_records.write(host, Record(0, 0, S_IFDIR | 0o755))
-            else:
-                os.close(os.open(host, os.O_CREAT, 0o644))
-        return path
+    def resolve_for_set_up(self, path: str) -> File:
+        """Resolve an absolute path as the container's root. Its parents need not exist."""
+        return self.resolve(os.fsencode(path), Thread(0), must_exist=False)
 
     def on_host(self, path: bytes) -> bytes:
         """Return the host's name for a resolved path."""
@@ -252,7 +212,7 @@ class Root:
         """Return the error for what only the tracer cannot do, and tell the node agent."""
         if what not in self._refused and len(self._refused) < REFUSALS_MAX:
             self._refused.add(what)
-            with open(self._scratch + b"/refused", "a", errors="replace") as file:
+            with open(self.scratch + b"/refused", "a", errors="replace") as file:
                 file.write(f"{what}\n")
         return failure(number)
 

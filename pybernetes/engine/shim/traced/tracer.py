@@ -27,7 +27,7 @@ from pybernetes.linux.pids import exit_descriptor
 from ...spec import Spec, StartError
 from . import ids, kernel, metadata, paths, programs
 from .kernel import CPU
-from .root import Root
+from .mount_points import build_root
 from .sockets import Sockets
 from .states import Event, State
 from .thread import Action, Rewrite, Thread, lay_out, ptrace
@@ -61,7 +61,7 @@ def enter(spec: Spec, container_pid: int) -> None:
 
     `container_pid` is the tracer of the container's first process, which stands in for PID 1.
     """
-    root = Root(spec, container_pid)
+    root = build_root(spec, container_pid)
     with_root = {**paths.HANDLERS, **metadata.HANDLERS, **programs.HANDLERS}
     with_root |= {"kill": ids.kill, "ptrace": ids.ptrace, "uname": ids.uname}
     handlers: dict[str, Callable[[Thread], Action]] = {
