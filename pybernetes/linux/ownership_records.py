@@ -13,11 +13,20 @@ from typing import NamedTuple
 PREFIX = "user.containers.override_"
 """Precedes the name of a `security.` attribute that only root could set, such as capabilities."""
 STAT = f"{PREFIX}stat"
-File = int | str | bytes | os.PathLike[str]
+"""The name of the attribute that holds the record."""
+NO_ID = 0xFFFFFFFF
+"""(uid_t) -1, which no user or group can have. As an argument, it leaves an ID unchanged."""
+PERMISSION_BITS = 0o7777
+EXECUTE_BITS = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
+ATTRIBUTE_UNAVAILABLE = (errno.ENODATA, errno.ENOTSUP, errno.EACCES)
+"""The errors of getxattr(2) after which a file counts as not having the attribute."""
+_OWNER_READ_WRITE = stat.S_IRUSR | stat.S_IWUSR
+
+PathOrDescriptor = int | str | bytes | os.PathLike[str]
 
 
-class Record(NamedTuple):
-    """What a container sees of a file."""
+class Ownership(NamedTuple):
+    """The owner and mode that a container sees on a file."""
 
     uid: int
     gid: int
@@ -25,67 +34,74 @@ class Record(NamedTuple):
     """As st_mode, with the file's type."""
 
     def format(self) -> bytes:
-        """Return the value of STAT."""
+        """Return the value of the attribute STAT."""
         return b"%d:%d:%04o" % (self.uid, self.gid, stat.S_IMODE(self.mode))
 
 
 def can_have_record(mode: int) -> bool:
-    """Return whether a file of this type can have one."""
+    """Return whether Linux allows `user.` attributes on a file with this st_mode."""
     return stat.S_ISREG(mode) or stat.S_ISDIR(mode)
 
 
-def real_mode(mode: int) -> int:
-    """Return the st_mode of a file with this recorded one.
+def real_mode(recorded_mode: int) -> int:
+    """Return the st_mode that a file with this recorded mode has on the host.
 
-    A directory whose owner may not search it loses the bits of the others too. So all users may
-    search a directory whose real mode says so, and a path's check can skip its record.
+    A directory whose owner may not search it loses the bits of the group and the others too. So if
+    the real mode lets those search, every user may, and a path's check can skip the record.
     """
-    if not stat.S_ISDIR(mode):
-        return mode | 0o600 | (stat.S_IXUSR if mode & 0o111 else 0)
-    return (mode if mode & stat.S_IXUSR else mode & ~0o077) | stat.S_IRWXU
+    if stat.S_ISDIR(recorded_mode):
+        if not recorded_mode & stat.S_IXUSR:
+            recorded_mode &= ~(stat.S_IRWXG | stat.S_IRWXO)
+        return recorded_mode | stat.S_IRWXU
+    if recorded_mode & EXECUTE_BITS:
+        return recorded_mode | stat.S_IRWXU
+    return recorded_mode | _OWNER_READ_WRITE
 
 
-def parse(value: bytes, mode: int) -> Record | None:
-    """Return the record of a file with this real st_mode; None if the value is malformed.
-
-    The real mode counts if another program has changed it since.
-    """
+def parse(value: bytes, mode: int) -> Ownership | None:
+    """Parse the record of a file whose real st_mode is `mode`; None if it is malformed."""
     try:
-        uid, gid, bits = value.split(b":")[:3]
-        recorded = stat.S_IFMT(mode) | int(bits, 8) & 0o7777
-        ids = int(uid), int(gid)
+        uid_text, gid_text, mode_text = value.split(b":")[:3]
+        uid = int(uid_text)
+        gid = int(gid_text)
+        recorded_mode = stat.S_IFMT(mode) | (int(mode_text, 8) & PERMISSION_BITS)
     except ValueError:
         return None
-    is_valid = min(ids) >= 0 and max(ids) < 0xFFFFFFFF
-    return Record(*ids, recorded if real_mode(recorded) == mode else mode) if is_valid else None
+    if not (0 <= uid < NO_ID and 0 <= gid < NO_ID):
+        return None
+    if real_mode(recorded_mode) != mode:  # a program that knows no records has called chmod since
+        return Ownership(uid, gid, mode)
+    return Ownership(uid, gid, recorded_mode)
 
 
-def read(file: File, mode: int) -> Record | None:
-    """Return the record of a file with this real st_mode, if it has one. Raises OSError."""
-    if can_have_record(mode):
-        try:
-            return parse(os.getxattr(file, STAT), mode)
-        except OSError as error:
-            if error.errno not in (errno.ENODATA, errno.ENOTSUP, errno.EACCES):
-                raise
-    return None
+def read(file: PathOrDescriptor, mode: int) -> Ownership | None:
+    """Return the record, if any, of a file whose real st_mode is `mode`. Raises OSError."""
+    if not can_have_record(mode):
+        return None
+    try:
+        return parse(os.getxattr(file, STAT), mode)
+    except OSError as error:
+        if error.errno not in ATTRIBUTE_UNAVAILABLE:
+            raise
+        return None
 
 
-def write(file: File, record: Record, mode: int = 0) -> bool:
-    """Record an owner and a mode; `mode` is the real st_mode, if it is known. Raises OSError.
+def write(file: PathOrDescriptor, ownership: Ownership, mode: int = 0) -> bool:
+    """Record an owner and a mode. Passing the real st_mode may save a chmod. Raises OSError.
 
-    Return False if the file or its file system cannot have a record. It then only gets the mode.
+    Return False if the file or its file system cannot have a record. Only the mode is set then.
     """
-    if can_have_record(record.mode):
-        if mode != real_mode(record.mode):
-            os.chmod(file, real_mode(record.mode))
+    if can_have_record(ownership.mode):
+        new_real_mode = real_mode(ownership.mode)
+        if mode != new_real_mode:  # first, because setting an attribute needs write permission
+            os.chmod(file, new_real_mode)
         try:
-            os.setxattr(file, STAT, record.format())
+            os.setxattr(file, STAT, ownership.format())
         except OSError as error:
             if error.errno != errno.ENOTSUP:
                 raise
         else:
             return True
-    if not stat.S_ISLNK(record.mode):
-        os.chmod(file, record.mode)
+    if not stat.S_ISLNK(ownership.mode):
+        os.chmod(file, ownership.mode)
     return False

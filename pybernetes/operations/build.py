@@ -35,7 +35,7 @@ WITHOUT_FULL = Restriction("a rootless cluster has only one user ID without --fu
 UNMAPPED = Restriction(
     "newuidmap cannot map subordinate IDs for this user", "check /etc/subuid and /etc/subgid"
 )
-PRIVATE = ownership_records.Record(0, 0, stat.S_IFDIR | 0o700)
+PRIVATE = ownership_records.Ownership(0, 0, stat.S_IFDIR | 0o700)
 PREFIX = "pybernetes-build-"
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from pybernetes.linux import ownership_records
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.mounting import MS, mount, mount_overlay, unmount
-from pybernetes.linux.ownership_records import Record
+from pybernetes.linux.ownership_records import Ownership
 from pybernetes.linux.pids import gone
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import finish, in_thread
@@ -241,7 +241,7 @@ def _missing(target: str, image: Tree) -> Iterator[str]:
 
 def _own(path: Path, uid: int, gid: int, mode: int) -> None:
     if recording.is_on():
-        ownership_records.write(path, Record(uid, gid, stat.S_IFMT(path.stat().st_mode) | mode))
+        ownership_records.write(path, Ownership(uid, gid, stat.S_IFMT(path.stat().st_mode) | mode))
     else:
         os.chown(path, user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))
         path.chmod(mode)

@@ -39,6 +39,6 @@ def record(entry: trees.Entry, *, has_owner: bool) -> None:
     xattrs = [each for each in entry.xattrs if not each[0].startswith(PREFIX)]
     entry.xattrs = [(PREFIX + k if k == CAPABILITY else k, v) for k, v in xattrs]
     if has_owner and can_have_record(entry.mode):
-        value = ownership_records.Record(entry.uid, entry.gid, entry.mode).format()
+        value = ownership_records.Ownership(entry.uid, entry.gid, entry.mode).format()
         entry.xattrs.append((STAT, value))
         entry.mode = ownership_records.real_mode(entry.mode)

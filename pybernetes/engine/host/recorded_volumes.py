@@ -13,7 +13,7 @@ from typing import Final
 
 from pybernetes.linux import ownership_records
 from pybernetes.linux.files import sync_directory
-from pybernetes.linux.ownership_records import PREFIX, STAT, Record, can_have_record
+from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership, can_have_record
 from pybernetes.linux.users import ID_MAX, Ids
 
 from . import folders, privileges, recording, user_namespace, volume_owners
@@ -42,7 +42,7 @@ def adapt(volume: Path) -> None:
             mark(volume)
         is_open = (info := volume.stat()).st_mode & OPEN == OPEN and info.st_uid == os.geteuid()
         if is_open and not ownership_records.read(volume, info.st_mode):
-            ownership_records.write(volume, Record(0, 0, info.st_mode))
+            ownership_records.write(volume, Ownership(0, 0, info.st_mode))
     elif marker(volume).exists():
         last = ID_MAX if privileges.is_root() else 0
         ids = user_namespace.nearest_uid(last), user_namespace.nearest_gid(last)

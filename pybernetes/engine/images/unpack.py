@@ -29,7 +29,7 @@ from typing import IO, Any, cast
 from pybernetes.linux import capabilities, namespaces, ownership_records, users
 from pybernetes.linux.capabilities import DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP, SYS_ADMIN
 from pybernetes.linux.machine import is_gvisor
-from pybernetes.linux.ownership_records import PREFIX, Record
+from pybernetes.linux.ownership_records import PREFIX, Ownership
 
 from .merged import OPAQUE, WHITEOUT
 
@@ -44,7 +44,7 @@ MEMORY_BYTES_MAX = 1 << 30
 """A memory limit, because tar headers may declare any size."""
 KEPT_CAPABILITIES = (DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP)
 LINKS_MAX = 40
-IMPLIED = Record(0, 0, stat.S_IFDIR | 0o755)
+IMPLIED = Ownership(0, 0, stat.S_IFDIR | 0o755)
 DEVICES = {tarfile.CHRTYPE: stat.S_IFCHR, tarfile.BLKTYPE: stat.S_IFBLK}
 
 
@@ -294,7 +294,7 @@ class Layer:
         """Set owner, mode, xattrs and mtime, in that order: each step may reset the later ones."""
         if self._records:
             mode = stat.S_IFMT(os.lstat(path).st_mode) | member.mode & 0o7777
-            ownership_records.write(path, Record(member.uid, member.gid, mode))
+            ownership_records.write(path, Ownership(member.uid, member.gid, mode))
         else:
             self._set_owner_and_mode(member, path)
         reserved = (*OVERLAY_XATTRS, PREFIX) if self._records else OVERLAY_XATTRS

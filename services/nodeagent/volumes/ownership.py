@@ -15,7 +15,7 @@ from pybernetes.engine.host.privileges import is_root
 from pybernetes.engine.host.user_namespace import nearest_gid
 from pybernetes.linux import ownership_records
 from pybernetes.linux.files import O_PATH, path_of
-from pybernetes.linux.ownership_records import Record
+from pybernetes.linux.ownership_records import Ownership
 
 READ_BITS, WRITE_BITS = 0o440, 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"
@@ -26,12 +26,12 @@ DIRECTORY_BITS = stat.S_ISGID | 0o110
 def set_mode(path: Path, mode: int, user: int = 0) -> None:
     """Set the mode of a file that the agent has created; a record also gets this owner."""
     if recording.is_on():
-        ownership_records.write(path, Record(user, 0, stat.S_IFMT(path.stat().st_mode) | mode))
+        ownership_records.write(path, Ownership(user, 0, stat.S_IFMT(path.stat().st_mode) | mode))
     else:
         path.chmod(mode)
 
 
-def record_of(path: Path | str) -> Record | None:
+def record_of(path: Path | str) -> Ownership | None:
     """Return a file's record, if it has one and containers see it."""
     return ownership_records.read(path, os.stat(path).st_mode) if recording.is_on() else None
 
@@ -76,7 +76,7 @@ def _set_entry_group(name: str, directory: int | None, group: int, mode: int) ->
         added = mode | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else mode
         if recording.is_on():
             if record := ownership_records.read(fd_path, entry_stat.st_mode):
-                ownership_records.write(fd_path, Record(record.uid, group, record.mode | added))
+                ownership_records.write(fd_path, Ownership(record.uid, group, record.mode | added))
         elif stat.S_ISLNK(entry_stat.st_mode):
             os.chown(name, -1, group, dir_fd=directory, follow_symlinks=False)
         else:

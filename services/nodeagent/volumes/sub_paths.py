@@ -67,7 +67,7 @@ def _open_component(directory: int, name: str, mode: int | None) -> int:
             os.chmod(path_of(fd), mode)
             if parent := record_of(path_of(directory)):
                 group = parent.gid if parent.mode & stat.S_ISGID else 0
-                record = ownership_records.Record(0, group, stat.S_IFDIR | mode)
+                record = ownership_records.Ownership(0, group, stat.S_IFDIR | mode)
                 ownership_records.write(path_of(fd), record)
     if stat.S_ISLNK(os.fstat(fd).st_mode):  # replaced by a symlink since it was resolved
         os.close(fd)

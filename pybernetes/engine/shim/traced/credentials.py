@@ -10,7 +10,7 @@ import struct
 from typing import NamedTuple, Self
 
 from pybernetes.linux.capabilities import DAC_OVERRIDE, DAC_READ_SEARCH, FOWNER
-from pybernetes.linux.ownership_records import Record
+from pybernetes.linux.ownership_records import Ownership
 
 CAPABILITY_COUNT = 41
 ALL = (1 << CAPABILITY_COUNT) - 1
@@ -53,11 +53,11 @@ class Credentials(NamedTuple):
         """Return whether it has a group's access to files."""
         return gid == self.gids.files or gid in self.groups
 
-    def owns(self, file: Record) -> bool:
+    def owns(self, file: Ownership) -> bool:
         """Return whether it has the rights of a file's owner."""
         return file.uid == self.uids.files or self.has(FOWNER)
 
-    def allows(self, file: Record, wanted: int) -> bool:
+    def allows(self, file: Ownership, wanted: int) -> bool:
         """Return whether it may use a file; `wanted` has the bits of access(2)."""
         shift = 6 if file.uid == self.uids.files else 3 if self.is_member(file.gid) else 0
         if file.mode >> shift & wanted == wanted:
@@ -90,7 +90,7 @@ class Credentials(NamedTuple):
             effective = effective & ~FOR_FILES | (0 if new.files else permitted & FOR_FILES)
         return self._replace(uids=new, effective=effective, permitted=permitted, ambient=ambient)
 
-    def after_exec(self, program: Record, attribute: bytes) -> Self | None:
+    def after_exec(self, program: Ownership, attribute: bytes) -> Self | None:
         """Return those of a program with this `security.capability`; None if it is refused."""
         flags, *words = FILE_CAPABILITIES.unpack_from(
             attribute.ljust(FILE_CAPABILITIES.size, b"\0")

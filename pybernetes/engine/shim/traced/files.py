@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pybernetes.linux import ownership_records
 from pybernetes.linux.capabilities import DAC_OVERRIDE
-from pybernetes.linux.ownership_records import Record
+from pybernetes.linux.ownership_records import Ownership
 
 from .credentials import Credentials
 from .thread import failure
@@ -47,18 +47,18 @@ class File(NamedTuple):
         host = self.host.rpartition(b"/")[0] or b"/"
         return File(self.path.rpartition(b"/")[0], host, os.stat(host))
 
-    def record(self) -> Record | None:
+    def record(self) -> Ownership | None:
         """Return its record, if it has one."""
         is_own = OWN_UID in (0, self.info.st_uid)
         return ownership_records.read(self.host, self.info.st_mode) if is_own else None
 
-    def seen_by(self, user: Credentials) -> Record:
+    def seen_by(self, user: Credentials) -> Ownership:
         """Return its owner and mode."""
         if record := self.record():
             return record
         if (info := self.info).st_uid == OWN_UID:
-            return Record(user.uids.files, user.gids.files, info.st_mode)
-        return Record(info.st_uid, info.st_gid, info.st_mode)
+            return Ownership(user.uids.files, user.gids.files, info.st_mode)
+        return Ownership(info.st_uid, info.st_gid, info.st_mode)
 
     def require(self, user: Credentials, wanted: int) -> None:
         """Raise OSError unless a user may use it; `wanted` has the bits of access(2)."""
@@ -86,4 +86,4 @@ def claim(host: bytes, user: Credentials, directory: File) -> None:
     # Another process has removed it, or its file system gives every file to one owner.
     with suppress(FileNotFoundError, PermissionError):
         mode = os.stat(host).st_mode
-        ownership_records.write(host, Record(user.uids.files, gid, mode), mode)
+        ownership_records.write(host, Ownership(user.uids.files, gid, mode), mode)

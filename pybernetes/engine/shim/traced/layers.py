@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.linux import ownership_records
-from pybernetes.linux.ownership_records import Record
+from pybernetes.linux.ownership_records import Ownership
 from pybernetes.primitives.cached import cached_property
 
 from ...images.merged import visible
@@ -64,7 +64,7 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
         original = os.stat(sources[0])
         record = ownership_records.read(sources[0], original.st_mode)
         if directory == top:
-            record = Record(0, 0, stat.S_IFDIR | 0o755)
+            record = Ownership(0, 0, stat.S_IFDIR | 0o755)
         if record:
             ownership_records.write(directory, record)
         else:  # the container's root may write to it

@@ -16,7 +16,7 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.capabilities import CHOWN, FSETID, SETFCAP, SYS_ADMIN
 from pybernetes.linux.libc import libc
 from pybernetes.linux.mounting import AT_FDCWD
-from pybernetes.linux.ownership_records import PREFIX, STAT, Record, can_have_record
+from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership, can_have_record
 
 from .files import ACL, OWN_UID, File
 from .kernel import CPU, STATX
@@ -60,7 +60,7 @@ def _stat(
     return 0
 
 
-def _shown(file: File, thread: Thread) -> Record:
+def _shown(file: File, thread: Thread) -> Ownership:
     """Return the owner and mode that `stat` reports.
 
     A file that cannot have a record has its directory's owner, unless everyone can write there.
@@ -70,7 +70,7 @@ def _shown(file: File, thread: Thread) -> Record:
         pid = file.path.split(b"/")[2]
         if process := pid.isdigit() and thread.all.get(int(pid)):
             user = process.credentials
-            return Record(user.uids.effective, user.gids.effective, mode)
+            return Ownership(user.uids.effective, user.gids.effective, mode)
     elif not (can_have_record(mode) or file.is_descriptor) and file.info.st_uid == OWN_UID:
         parent = file.parent().record()
         if parent and not parent.mode & stat.S_IWOTH:
@@ -118,7 +118,7 @@ def _chown(name: Name, root: Root, thread: Thread) -> Action:
     uid, gid = (each & UNCHANGED for each in thread.arguments[name.path + 1 : name.path + 3])
     old = file.seen_by(user)
     root.require_writable(file, thread)
-    new = Record(
+    new = Ownership(
         old.uid if uid == UNCHANGED else uid, old.gid if gid == UNCHANGED else gid, old.mode
     )
     is_own = user.uids.files == old.uid == new.uid and (new.gid == old.gid or user.is_member(gid))

@@ -7,7 +7,7 @@ import os
 import stat
 
 from pybernetes.linux import ownership_records
-from pybernetes.linux.ownership_records import Record
+from pybernetes.linux.ownership_records import Ownership
 
 from ...spec import Spec
 from .layers import link_or_copy
@@ -94,4 +94,4 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
 def _create_directory(host_path: bytes, *, mode: int) -> None:
     """Create a directory that belongs to the container's root."""
     os.makedirs(host_path, exist_ok=True)
-    ownership_records.write(host_path, Record(uid=0, gid=0, mode=stat.S_IFDIR | mode))
+    ownership_records.write(host_path, Ownership(uid=0, gid=0, mode=stat.S_IFDIR | mode))

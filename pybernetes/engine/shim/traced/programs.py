@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 
 from pybernetes.linux.mounting import AT_FDCWD
-from pybernetes.linux.ownership_records import PREFIX, Record
+from pybernetes.linux.ownership_records import PREFIX, Ownership
 
 from .files import File
 from .kernel import CPU
@@ -41,7 +41,7 @@ def _execute(name: Name, root: Root, thread: Thread) -> Action:
     given = first = thread.read_path(thread.arguments[name.path])
     if given == b"/proc/self/exe":  # it needs no changes, and may have been deleted
         thread.after_exec = (
-            thread.credentials.after_exec(Record(0, 0, 0), b"") or thread.credentials
+            thread.credentials.after_exec(Ownership(0, 0, 0), b"") or thread.credentials
         )
         return None
     file, _ = find(root, thread, name)

@@ -11,7 +11,7 @@ import pytest
 
 from pybernetes.engine.host import directories, recorded_volumes, recording, volume_owners
 from pybernetes.linux import ownership_records
-from pybernetes.linux.ownership_records import PREFIX, STAT, Record
+from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership
 from pybernetes.linux.users import ID_MAX, Ids
 from pybernetes.machinery.host_restrictions import APPARMOR
 from pybernetes.services.nodeagent.core.volumes.kinds import Local
@@ -43,8 +43,8 @@ def write_as_tracer(volume: Path) -> None:
     (volume / "d").mkdir()
     (volume / "d/program").touch()
     (volume / "d/link").symlink_to("/etc")
-    ownership_records.write(volume / "d", Record(999, 998, stat.S_IFDIR | 0o500))
-    ownership_records.write(volume / "d/program", Record(7, 8, stat.S_IFREG | 0o4111))
+    ownership_records.write(volume / "d", Ownership(999, 998, stat.S_IFDIR | 0o500))
+    ownership_records.write(volume / "d/program", Ownership(7, 8, stat.S_IFREG | 0o4111))
     os.setxattr(volume / "d/program", PREFIX + CAPABILITY, NET_RAW)
 
 
@@ -128,7 +128,7 @@ def test_fs_group_changes_records_and_leaves_older_files_to_every_user(volume: P
         mount(volume, 5, ownership.ON_ROOT_MISMATCH)
         wanted = {".": b"0:5:2777", "d": b"999:5:2770", "d/program": b"7:5:4771"}
         assert (recorded(volume), real(volume)["old"]) == (wanted, "0:0:700")
-        ownership_records.write(volume / "d", Record(999, 998, stat.S_IFDIR | 0o700))
+        ownership_records.write(volume / "d", Ownership(999, 998, stat.S_IFDIR | 0o700))
         mount(volume, 5, ownership.ON_ROOT_MISMATCH)
         assert recorded(volume)["d"] == b"999:998:0700"
     mount(volume)
