@@ -24,7 +24,7 @@ A spec has one of four modes (`spec.Mode`):
 
 Without an image, a container runs on the host's files, less those that its spec hides.
 
-`shim`, `spec`, `images/unpack.py` and `images/merged.py` run on a bare interpreter. They import
+`shim`, `spec`, `images/unpack.py` and `layer_stack.py` run on a bare interpreter. They import
 only a little of the standard library, and such modules of `pybernetes.linux`. `core` is pure,
 `host` has the directories, users and restrictions of the machine, and `builder` makes images from
 Dockerfiles.

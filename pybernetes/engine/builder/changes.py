@@ -7,8 +7,8 @@ import stat
 from pybernetes.linux import ownership_records
 
 from ..host.folders import xattr_names
-from ..images.merged import WHITEOUT
 from ..images.unpack import mark
+from ..layer_stack import WHITEOUT
 from .files import Tree
 
 

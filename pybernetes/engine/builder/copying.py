@@ -28,9 +28,9 @@ from pybernetes.linux import ownership_records
 from ..host import recording, trees
 from ..host.folders import xattr_names
 from ..images.layers import Pieces
-from ..images.merged import WHITEOUT
 from ..images.pack import TYPES
 from ..images.unpack import CHUNK, OVERLAY_XATTRS, XATTR, decompress
+from ..layer_stack import WHITEOUT
 from .core.patterns import Rules, clean, has_wildcard
 from .core.steps import Copy, changed_mode, parse_id
 from .files import File, Tree, resolve

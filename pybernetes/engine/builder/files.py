@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from ..images.merged import visible
 from ..images.unpack import LINKS_MAX
+from ..layer_stack import visible_entries
 from .core.patterns import Pattern, Rules, clean, has_wildcard
 
 
@@ -108,7 +108,7 @@ def of_context(directory: Path, rules: Rules, hidden: Sequence[Path]) -> Tree:
 
 def of_layers(layers: Sequence[Path]) -> Tree:
     def listing(_path: str, file: File) -> dict[str, File]:
-        return {name: _file(entries) for name, entries in visible(file.hosts).items()}
+        return {name: _file(entries) for name, entries in visible_entries(file.hosts).items()}
 
     return Tree(File([*map(str, layers)], True), listing, has_owners=True)
 

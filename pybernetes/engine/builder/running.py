@@ -22,8 +22,8 @@ from ..client import Engine
 from ..container import Container
 from ..host import folders, recording, trees, user_namespace
 from ..images.layers import POLL_INTERVAL_S
-from ..images.merged import WHITEOUT
 from ..images.store import layer_name
+from ..layer_stack import WHITEOUT
 from ..logs import CHUNK_BYTES, POLL_S, LogReader
 from ..shim.root import overlay_options
 from ..stopping import stop

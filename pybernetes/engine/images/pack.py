@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from ..host import recorded_trees, recording, trees
+from ..layer_stack import OPAQUE_MARKER, WHITEOUT
 from .layer_store import is_recorded
-from .merged import OPAQUE, WHITEOUT
 from .unpack import OVERLAY_XATTRS, XATTR
 
 TYPES: Final = {
@@ -66,7 +66,7 @@ def _headers(entry: trees.Entry, path: list[str], linked: dict[int, str]) -> lis
     info.devmajor, info.devminor = os.major(entry.device), os.minor(entry.device)
     info.pax_headers = {XATTR + k: v for k, v in xattrs.items() if not k.startswith(OVERLAY_XATTRS)}
     is_opaque = overlay.get("opaque") == "y"
-    return [info, tarfile.TarInfo(f"{info.name}/{OPAQUE}")] if is_opaque else [info]
+    return [info, tarfile.TarInfo(f"{info.name}/{OPAQUE_MARKER}")] if is_opaque else [info]
 
 
 def _zeros(count: int) -> Iterator[bytes]:

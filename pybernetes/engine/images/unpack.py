@@ -31,7 +31,7 @@ from pybernetes.linux.capabilities import DAC_OVERRIDE, FOWNER, FSETID, MKNOD, S
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.linux.ownership_records import PREFIX, Ownership
 
-from .merged import OPAQUE, WHITEOUT
+from ..layer_stack import OPAQUE_MARKER, WHITEOUT
 
 CHUNK = 1 << 20
 RESERVED = ".wh..wh."
@@ -159,7 +159,7 @@ class Layer:
         parent = self._directory(parent)
         if not name.startswith(WHITEOUT):
             self._make(member, f"{parent}/{name}")
-        elif name == OPAQUE:
+        elif name == OPAQUE_MARKER:
             self._make_opaque(parent or "/")
         elif not name.startswith(RESERVED) and name[len(WHITEOUT) :] not in ("", ".", ".."):
             self._whiteout(f"{parent}/{name[len(WHITEOUT) :]}")
@@ -217,7 +217,7 @@ class Layer:
         except OSError:
             if self._has_overlay:
                 raise
-            mark(f"{directory}/{OPAQUE}")
+            mark(f"{directory}/{OPAQUE_MARKER}")
         self._opaque.add(directory)
         for path in [each for each in self._whiteouts if split_path(each)[0] == directory]:
             os.unlink(path)  # it would now be listed as a file

@@ -22,7 +22,7 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import Ownership
 from pybernetes.primitives.cached import cached_property
 
-from ...images.merged import visible
+from ...layer_stack import visible_entries
 from .thread import failure
 
 DELETED = b" (deleted)"
@@ -42,7 +42,7 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
     directories = [(top := f"{scratch}/root", layers)]
     for directory, sources in directories:  # which grows, so that shallow files are copied first
         os.mkdir(directory)
-        for name, found in visible(sources).items():
+        for name, found in visible_entries(sources).items():
             path, source = f"{directory}/{name}", found[0]
             if source.is_dir(follow_symlinks=False):
                 directories.append((path, [each.path for each in found]))
