@@ -21,7 +21,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import config as configuration
 from pybernetes.component.clock import cluster_clock
 from pybernetes.contracts.node_groups import NodeGroup
-from pybernetes.engine.host import directories
+from pybernetes.engine.host import container_files
 from pybernetes.linux.rootless_network import RootlessNetwork, moved
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound
@@ -167,7 +167,7 @@ class RealNodes:
         name = config.node_name
         if config.data_dir.exists():
             await cleanup(config, cluster_clock())
-            await in_thread(directories.remove, config.data_dir)
+            await in_thread(container_files.remove, config.data_dir)
         run_dir.forget(spec.run, name)  # left if a supervisor was killed
         if run_dir.pid_of(spec.run, NETWORK):
             address = f"{config.node_ip}/{spec.pod_cidr.partition('/')[2]}"

@@ -21,7 +21,7 @@ from pybernetes.uninterrupted import in_thread
 from .container import Container
 from .exec import Connection, ProcessExec, start_exec
 from .host import restrictions
-from .host.folders import remove
+from .host.container_files import remove
 from .host.privileges import is_root
 from .spec import Spec, StartError
 

@@ -9,10 +9,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from .xattrs import ACCESS_ACL, DEFAULT_ACL, xattr_names
+
 if sys.platform == "linux":
     O_PATH = os.O_PATH
 else:
     O_PATH = os.O_RDONLY | os.O_NONBLOCK  # opens the file, but does not wait for a FIFO's writer
+DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 PATH_BYTES_MAX = 1_024
 ZEROS_BYTES = 1 << 20
 
@@ -94,6 +97,32 @@ def sync_directory(path: Path) -> None:
         sync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def sync_file_system(directory: Path) -> None:
+    """Flush the whole file system of a directory to disk; this may be slow."""
+    from .libc import checked, libc  # ctypes is slow to import
+
+    descriptor = os.open(directory, DIRECTORY_FLAGS)
+    try:
+        checked(libc.syncfs(descriptor), path=directory)
+    finally:
+        os.close(descriptor)
+
+
+def stop_inheritance(directory: Path) -> None:
+    """Remove the ACLs, group and setgid bit that a directory has inherited. Raises OSError.
+
+    Otherwise they would decide the mode and group of everything that is created below it.
+    """
+    if sys.platform == "linux":
+        for name in xattr_names(directory):
+            if name in (ACCESS_ACL, DEFAULT_ACL):
+                os.removexattr(directory, name)
+    mode = directory.stat().st_mode
+    if mode & stat.S_ISGID:
+        os.chown(directory, -1, os.getegid())
+        directory.chmod(stat.S_IMODE(mode) & ~stat.S_ISGID)
 
 
 @contextmanager

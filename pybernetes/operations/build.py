@@ -19,7 +19,14 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.builder.bases import Sources
 from pybernetes.engine.builder.builder import Request, build
 from pybernetes.engine.builder.cache import Cache
-from pybernetes.engine.host import folders, privileges, recording, restrictions, user_namespace
+from pybernetes.engine.host import (
+    container_files,
+    directory_locks,
+    privileges,
+    recording,
+    restrictions,
+    user_namespace,
+)
 from pybernetes.engine.images import location
 from pybernetes.engine.images.export import export
 from pybernetes.engine.images.layer_store import ROOT_KIND, LayerStore, kind
@@ -136,14 +143,16 @@ def temporary() -> Iterator[Path]:
     for left in Path(gettempdir()).glob(f"{PREFIX}*"):
         with suppress(FileNotFoundError):  # its build has just ended
             if left.lstat().st_uid == os.geteuid() and os.listdir(left):  # a new one is empty
-                with folders.locked(left, folders.EXCLUSIVE) as lock:
+                with directory_locks.locked(left, directory_locks.EXCLUSIVE) as lock:
                     if lock is not None:
-                        folders.remove(left)
-    with folders.locked(path := Path(mkdtemp(prefix=PREFIX)), folders.SHARED, wait=True):
+                        container_files.remove(left)
+    with directory_locks.locked(
+        path := Path(mkdtemp(prefix=PREFIX)), directory_locks.SHARED, wait=True
+    ):
         try:
             yield path
         finally:
-            folders.remove(path)
+            container_files.remove(path)
 
 
 def _enter(spec: ClusterSpec | None) -> Mode:

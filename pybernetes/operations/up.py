@@ -474,7 +474,7 @@ def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False
 
 def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     """Delete a cluster's data directory, except for the named clusters below it."""
-    from pybernetes.engine.host.directories import remove
+    from pybernetes.engine.host.container_files import remove
     from pybernetes.services.nodeagent.host import private_dirs
 
     systemd.remove(directory)

@@ -284,7 +284,7 @@ def _stop(spec: ClusterSpec) -> None:
         faults.run("down", f"--data-dir={spec.data_dir}")
     launch.forget(spec)
     if spec.is_rootless_full:  # pytest could not remove the files of subordinate IDs
-        from pybernetes.engine.host.directories import remove
+        from pybernetes.engine.host.container_files import remove
 
         for path in (spec.image_store, *spec.data_dir.glob("nodes/*/local-volumes")):
             remove(path)

@@ -17,7 +17,7 @@ import uvloop
 from pybernetes.cluster import forks, preload, programs
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
-from pybernetes.engine.host.folders import remove
+from pybernetes.engine.host.container_files import remove
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.logs import NullOutput, write_to
 from pybernetes.services.nodeagent.host import private_dirs

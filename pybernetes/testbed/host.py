@@ -13,7 +13,7 @@ from pybernetes.cluster import in_process
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
-from pybernetes.engine.host.folders import remove
+from pybernetes.engine.host.container_files import remove
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
 

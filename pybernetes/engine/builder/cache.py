@@ -18,7 +18,7 @@ from typing import Any
 from pybernetes.linux.files import names_in, replace_file
 
 from ..container import read_record
-from ..host import folders, usage
+from ..host import directory_locks, usage
 from ..images.layer_store import BUILDS, CACHE_BYTES_MAX, CachedLayer, LayerStore, surplus_layers
 from ..images.store import Store
 
@@ -83,7 +83,7 @@ class Cache(Store):
         for name in surplus_layers(mounts, keep_bytes):
             with (
                 self.layers.temporary() as (trash, _),
-                folders.locked(self.mount(name), folders.EXCLUSIVE) as lock,
+                directory_locks.locked(self.mount(name), directory_locks.EXCLUSIVE) as lock,
             ):
                 if lock is not None:
                     self.mount(name).rename(trash / name)

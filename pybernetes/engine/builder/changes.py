@@ -5,8 +5,8 @@ import os
 import stat
 
 from pybernetes.linux import ownership_records
+from pybernetes.linux.xattrs import xattr_names
 
-from ..host.folders import xattr_names
 from ..images.unpack import mark
 from ..layer_stack import WHITEOUT
 from .files import Tree

@@ -24,9 +24,9 @@ from typing import IO, cast
 from isal.isal_zlib import error as IsalError
 
 from pybernetes.linux import ownership_records
+from pybernetes.linux.xattrs import xattr_names
 
-from ..host import recording, trees
-from ..host.folders import xattr_names
+from ..host import recording, tree_stream
 from ..images.layers import Pieces
 from ..images.pack import TYPES
 from ..images.unpack import CHUNK, OVERLAY_XATTRS, XATTR, decompress
@@ -150,8 +150,8 @@ class Copier:
             yield from self._walk(tree, f"{path}/{name}", f"{top}/{name}", linked)
 
     def _walk(self, tree: Tree, path: str, to: str, linked: dict[object, str]) -> Iterator[Member]:
-        if path.count("/") > trees.DEPTH_MAX:
-            raise ValueError(f"directories are nested more than {trees.DEPTH_MAX} deep")
+        if path.count("/") > tree_stream.DEPTH_MAX:
+            raise ValueError(f"directories are nested more than {tree_stream.DEPTH_MAX} deep")
         file = tree.get(path)
         assert file is not None
         if stat.S_ISSOCK((found := os.lstat(file.hosts[0])).st_mode):

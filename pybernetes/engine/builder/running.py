@@ -20,7 +20,7 @@ from pybernetes.uninterrupted import finish, in_thread
 from .. import spec
 from ..client import Engine
 from ..container import Container
-from ..host import folders, recording, trees, user_namespace
+from ..host import container_files, directory_locks, recording, tree_stream, user_namespace
 from ..images.layers import POLL_INTERVAL_S
 from ..images.store import layer_name
 from ..layer_stack import WHITEOUT
@@ -159,7 +159,11 @@ class Runner:
         }
         for path in sorted({*paths.values()}):
             users = [each for each in paths if paths[each] == path]
-            kind = folders.EXCLUSIVE if any(x.is_exclusive for x in users) else folders.SHARED
+            kind = (
+                directory_locks.EXCLUSIVE
+                if any(x.is_exclusive for x in users)
+                else directory_locks.SHARED
+            )
             while (lock := self._lock(path, users[0], kind)) is None:
                 self.say_once(f"waiting for another build to release the cache {users[0].id}")
                 await asyncio.sleep(POLL_INTERVAL_S)
@@ -175,7 +179,7 @@ class Runner:
                 with self.cache.layers.exclusive():
                     if not path.exists():
                         new.rename(path)
-        return folders.lock(path, kind)
+        return directory_locks.lock(path, kind)
 
     async def _wait(self, container: Container) -> None:
         """Start a container, and show its output until it exits."""
@@ -214,13 +218,13 @@ class Runner:
         if self.mode.is_traced:
             keep_changes(str(top), image)
         for name in {*KERNEL_DIRECTORIES} & {*os.listdir(top)}:
-            folders.remove(top / name)
+            container_files.remove(top / name)
 
 
 def _check_names(top: str, path: str = "") -> None:
     """Raise ValueError if a layer could not hold the files in a directory."""
-    if path.count("/") > trees.DEPTH_MAX:
-        raise ValueError(f"directories are nested more than {trees.DEPTH_MAX} deep")
+    if path.count("/") > tree_stream.DEPTH_MAX:
+        raise ValueError(f"directories are nested more than {tree_stream.DEPTH_MAX} deep")
     with os.scandir(top + path) as entries:
         for each in entries:
             if each.name.startswith(WHITEOUT):

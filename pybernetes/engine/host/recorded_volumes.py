@@ -12,12 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.linux import ownership_records
-from pybernetes.linux.files import sync_directory
+from pybernetes.linux.files import sync_directory, sync_file_system
 from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership, can_have_record
 from pybernetes.linux.users import ID_MAX, Ids
+from pybernetes.linux.xattrs import xattr_names
 
-from . import folders, privileges, recording, user_namespace, volume_owners
-from .recorded_trees import CAPABILITY
+from . import container_files, directory_locks, privileges, recording, user_namespace, volume_owners
+from .recorded_stream import CAPABILITY
 
 OPEN: Final = 0o777
 """The mode of a new PV. With it, recording root as the owner locks no user out of older data."""
@@ -46,7 +47,7 @@ def adapt(volume: Path) -> None:
     elif marker(volume).exists():
         last = ID_MAX if privileges.is_root() else 0
         ids = user_namespace.nearest_uid(last), user_namespace.nearest_gid(last)
-        folders.run_as_root("realize", volume, *ids)
+        container_files.run_as_root("realize", volume, *ids)
 
 
 def owners_mark(volume: Path) -> bytes:
@@ -60,15 +61,15 @@ def realize(volume: Path, last: Ids) -> None:
 
     An interrupted conversion is repeated.
     """
-    with folders.locked(marker(volume).parent, folders.EXCLUSIVE, wait=True):
+    with directory_locks.locked(marker(volume).parent, directory_locks.EXCLUSIVE, wait=True):
         if not marker(volume).exists():  # another pod has converted it, and may be running
             return
-        if last.uid and volume_owners.ATTRIBUTE not in folders.xattr_names(str(volume)):
+        if last.uid and volume_owners.ATTRIBUTE not in xattr_names(str(volume)):
             with suppress(OSError):  # without attributes, it has no records either
                 os.setxattr(volume, volume_owners.ATTRIBUTE, owners_mark(volume))
         for path, info in _files(volume) if os.geteuid() == 0 else ():  # or the records just lapse
             _realize(path, info, last)
-        folders.sync(volume)
+        sync_file_system(volume)
         marker(volume).unlink()
         sync_directory(marker(volume).parent)
 
@@ -93,7 +94,7 @@ def _realize(path: str, info: os.stat_result, last: Ids) -> None:
 
 
 def _record_names(path: str, info: os.stat_result) -> list[str]:
-    names = folders.xattr_names(path) if can_have_record(info.st_mode) else ()
+    names = xattr_names(path) if can_have_record(info.st_mode) else ()
     return [each for each in names if each.startswith(PREFIX)]
 
 

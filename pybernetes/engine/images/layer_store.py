@@ -26,12 +26,13 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.linux import ownership_records, users
-from pybernetes.linux.files import names_in, replace_file, sync_directory
+from pybernetes.linux.files import names_in, replace_file, sync_directory, sync_file_system
 from pybernetes.linux.machine import boot_id
+from pybernetes.linux.xattrs import xattr_names
 from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
-from ..host import folders, privileges, recording, usage
+from ..host import container_files, directory_locks, privileges, recording, usage
 from . import seals
 from .seals import Seal
 
@@ -75,7 +76,7 @@ def kind() -> str:
 def is_recorded(layer: Path) -> bool:
     """Return whether a layer has records of its owners, which its file system may not allow."""
     is_traced = layer.name.startswith(TRACED_KIND)
-    return is_traced and ownership_records.STAT in folders.xattr_names(str(layer))
+    return is_traced and ownership_records.STAT in xattr_names(str(layer))
 
 
 class LayerStore:
@@ -108,7 +109,7 @@ class LayerStore:
 
     def exclusive(self) -> AbstractContextManager[object]:
         """Exclude other changes to the records of all clusters, and the removal of layers."""
-        return folders.locked(self.path / "layers", folders.EXCLUSIVE, wait=True)
+        return directory_locks.locked(self.path / "layers", directory_locks.EXCLUSIVE, wait=True)
 
     def register(self, directory: Path) -> None:
         """Keep the layers of the image records in a directory, for as long as it exists."""
@@ -132,7 +133,7 @@ class LayerStore:
         self.open()  # the user may have deleted the store
         path = self.path / "making" / layer
         path.mkdir(exist_ok=True)
-        descriptor = folders.lock(path, folders.EXCLUSIVE)
+        descriptor = directory_locks.lock(path, directory_locks.EXCLUSIVE)
         if descriptor is None:
             return None
         exists, has_leftovers = self.layer(layer).exists(), any(path.iterdir())
@@ -156,14 +157,14 @@ class LayerStore:
     def abandon(self, path: Path, descriptor: int) -> None:
         """Remove a staging directory and release its lock."""
         try:
-            folders.remove(self._hide(path))
+            container_files.remove(self._hide(path))
         finally:
             os.close(descriptor)
 
     def finish(self, layer: str, descriptor: int) -> None:
         """Seal a layer and move it into place, keeping a shared lock on it; this may be slow."""
         seal = seals.compute(descriptor, mirror=kind() == ROOT_KIND)
-        fcntl.flock(descriptor, folders.SHARED)
+        fcntl.flock(descriptor, directory_locks.SHARED)
         with self.exclusive():
             self._write_seal(layer, seal)
             (self.path / "making" / layer).rename(self.layer(layer))
@@ -187,7 +188,7 @@ class LayerStore:
         self.open()
         is_intact = found and (seal.matches(found) if seal else _is_from_0_3(layer))
         with self.exclusive():
-            if not folders.is_same(self.layer(layer), descriptor):
+            if not directory_locks.is_same(self.layer(layer), descriptor):
                 return False
             if found and is_intact:
                 with suppress(OSError):  # a full disk must not keep containers from starting
@@ -227,17 +228,17 @@ class LayerStore:
         new = {name: self._identity(name) for name in self.names() if not self._is_settled(name)}
         if new:
             sizes = {name: self.size_bytes(name) for name in new}
-            folders.sync(self.path)
+            sync_file_system(self.path)
             with self.exclusive():
                 for name, identity in new.items():
                     if identity is not None and self._identity(name) == identity:
                         self._marker(name).write_text(str(sizes[name]))
-            folders.sync(self.path)
+            sync_file_system(self.path)
 
     def migrate(self) -> None:
         """Seal the layers of older releases; this may be slow."""
         for name in (x for x in self.names() if _is_from_0_3(x) and self.entries(x) is None):
-            with folders.locked(self.layer(name), folders.SHARED) as descriptor:
+            with directory_locks.locked(self.layer(name), directory_locks.SHARED) as descriptor:
                 if descriptor is not None:
                     self.check(name, descriptor)
 
@@ -272,7 +273,7 @@ class LayerStore:
         for path in (self.path / "making" / each for each in names_in(self.path / "making")):
             if path.is_file():  # earlier releases staged records here
                 path.unlink(missing_ok=True)
-            elif (descriptor := folders.lock(path, folders.EXCLUSIVE)) is not None:
+            elif (descriptor := directory_locks.lock(path, directory_locks.EXCLUSIVE)) is not None:
                 try:
                     self.abandon(path, descriptor)
                 except OSError as error:  # such as files of subordinate IDs that the user has lost
@@ -300,7 +301,7 @@ class LayerStore:
     def _hide_unlocked(self, names: Collection[str]) -> None:
         """Move layers to `making/` for removal, unless they are in use."""
         for name in names:
-            with folders.locked(self.layer(name), folders.EXCLUSIVE) as descriptor:
+            with directory_locks.locked(self.layer(name), directory_locks.EXCLUSIVE) as descriptor:
                 if descriptor is not None:
                     self._hide_layer(name)
         if names:  # or a power failure could leave a marker beside a half-removed layer

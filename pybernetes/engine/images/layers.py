@@ -15,14 +15,16 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.linux import ownership_records
+from pybernetes.linux.files import DIRECTORY_FLAGS
 from pybernetes.linux.users import Ids
+from pybernetes.linux.xattrs import xattr_names
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, ImageError, digest_of, layer_names
 from ..host import recording
-from ..host.folders import DIRECTORY_FLAGS, run_as_root, xattr_names
+from ..host.container_files import run_as_root
 from .pack import packed
 from .store import EMPTY_LAYER, Store, layer_name
 

@@ -7,7 +7,7 @@ from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ..host import recorded_trees, recording, trees
+from ..host import recorded_stream, recording, tree_stream
 from ..layer_stack import OPAQUE_MARKER, WHITEOUT
 from .layer_store import is_recorded
 from .unpack import OVERLAY_XATTRS, XATTR
@@ -24,18 +24,18 @@ TYPES: Final = {
 
 def packed(layer: Path) -> Generator[bytes, None, None]:
     """Yield the tar archive of a layer, with the owners that its containers see."""
-    records = trees.read(layer, names := os.listdir(layer))
+    records = tree_stream.read(layer, names := os.listdir(layer))
     has_records = recording.is_on() or is_recorded(layer)
-    yield from as_tar(recorded_trees.as_seen(records, names) if has_records else records)
+    yield from as_tar(recorded_stream.as_seen(records, names) if has_records else records)
 
 
-def as_tar(records: Iterable[trees.Record]) -> Iterator[bytes]:
+def as_tar(records: Iterable[tree_stream.Record]) -> Iterator[bytes]:
     """Yield an OCI layer with the files of an overlayfs layer."""
     path: list[str] = []
     linked: dict[int, str] = {}
     written = size = 0
     for each in records:
-        if isinstance(each, trees.Data):
+        if isinstance(each, tree_stream.Data):
             yield from _zeros(each.offset - written)
             yield each.content
             written = each.offset + len(each.content)
@@ -48,7 +48,9 @@ def as_tar(records: Iterable[trees.Record]) -> Iterator[bytes]:
     yield from _zeros(size - written + -size % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
 
 
-def _headers(entry: trees.Entry, path: list[str], linked: dict[int, str]) -> list[tarfile.TarInfo]:
+def _headers(
+    entry: tree_stream.Entry, path: list[str], linked: dict[int, str]
+) -> list[tarfile.TarInfo]:
     xattrs = {os.fsdecode(k): v.decode(errors="surrogateescape") for k, v in entry.xattrs}
     overlay = {k.rpartition(".")[2]: v for k, v in xattrs.items() if k.startswith(OVERLAY_XATTRS)}
     if "whiteout" in overlay or (stat.S_ISCHR(entry.mode) and not entry.device):
@@ -70,5 +72,5 @@ def _headers(entry: trees.Entry, path: list[str], linked: dict[int, str]) -> lis
 
 
 def _zeros(count: int) -> Iterator[bytes]:
-    for start in range(0, count, trees.DATA_BYTES_MAX):
-        yield bytes(min(trees.DATA_BYTES_MAX, count - start))
+    for start in range(0, count, tree_stream.DATA_BYTES_MAX):
+        yield bytes(min(tree_stream.DATA_BYTES_MAX, count - start))

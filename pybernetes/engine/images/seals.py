@@ -11,7 +11,8 @@ import stat
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..host.folders import DIRECTORY_FLAGS, xattr_names
+from pybernetes.linux.files import DIRECTORY_FLAGS
+from pybernetes.linux.xattrs import xattr_names
 
 OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
 """Root's overlays read the first; other overlays and the tracer read the second."""

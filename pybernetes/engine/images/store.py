@@ -20,7 +20,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
 from ..core.configuration import Configuration, configuration
-from ..host import folders, user_namespace
+from ..host import directory_locks, user_namespace
 from . import location
 from .layer_store import LayerStore, kind, records
 
@@ -97,7 +97,7 @@ class Store:
         for name in ("images", "names"):
             (self.path / name).mkdir(parents=True, exist_ok=True, mode=0o700)
         self.path.chmod(0o700)
-        with folders.locked(self.path / "images", folders.EXCLUSIVE, wait=True):
+        with directory_locks.locked(self.path / "images", directory_locks.EXCLUSIVE, wait=True):
             chosen = self._chosen()
             shared = location.for_new_cluster(self.path) if may_share and not chosen else None
             self.layers = chosen or LayerStore(shared or self.path, is_shared=shared is not None)
@@ -251,7 +251,9 @@ class Store:
         """Remove an image's records and return its layers; None if it is in use."""
         layers: list[str] = (read_record(self._image(id)) or {}).get("layers", [])
         if layers and self.layer(layers[0]).exists():
-            with folders.locked(self.layer(layers[0]), folders.EXCLUSIVE) as descriptor:
+            with directory_locks.locked(
+                self.layer(layers[0]), directory_locks.EXCLUSIVE
+            ) as descriptor:
                 if descriptor is None:
                     return None
         for each in names:
@@ -277,7 +279,7 @@ class Store:
 
     def hold(self, layer: str) -> int | None:
         """Take a shared lock on a layer and return its descriptor; None if it is missing."""
-        return folders.lock(self.layer(layer), folders.SHARED, wait=True)
+        return directory_locks.lock(self.layer(layer), directory_locks.SHARED, wait=True)
 
     def hold_all(self, image: StoredImage, locks: ExitStack, *, check: bool = True) -> bool:
         """Lock an image's layers until `locks` is closed; False if one is missing.

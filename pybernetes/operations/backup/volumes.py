@@ -15,15 +15,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from pybernetes.engine.host import (
-    folders,
     privileges,
-    recorded_trees,
+    recorded_stream,
     recorded_volumes,
     recording,
-    trees,
+    tree_stream,
     volume_owners,
 )
 from pybernetes.linux import users
+from pybernetes.linux.files import sync_file_system
 
 from . import parts
 
@@ -43,10 +43,12 @@ def pack(data_dir: Path) -> None:
     """
     size_bytes = 0
 
-    def marked(records: Iterable[trees.Record], marks: dict[str, bytes]) -> Iterator[trees.Record]:
+    def marked(
+        records: Iterable[tree_stream.Record], marks: dict[str, bytes]
+    ) -> Iterator[tree_stream.Record]:
         nonlocal size_bytes
         for each in records:
-            if isinstance(each, trees.Data):
+            if isinstance(each, tree_stream.Data):
                 size_bytes += len(each.content)
             elif each.depth == 0 and not stat.S_ISDIR(each.mode):
                 raise OSError(f"the PV {os.fsdecode(each.name)} is not a directory")
@@ -62,7 +64,7 @@ def pack(data_dir: Path) -> None:
         part = f"volumes-{root.parent.name.removeprefix('node-')}"
         recorded = [name for name in names if recorded_volumes.marker(root / name).exists()]
         marks = {name: recorded_volumes.owners_mark(root / name) for name in recorded}
-        records = recorded_trees.as_seen(trees.read(root, names, now_ns), marks)
+        records = recorded_stream.as_seen(tree_stream.read(root, names, now_ns), marks)
         parts.emit_values(part, marked(records, marks))
     parts.emit_values(SIZE, [size_bytes])
 
@@ -80,29 +82,29 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
             refused.append(f"{path!r} ({error.strerror})")
 
     recording.detect()
-    record: Any = trees.Record
+    record: Any = tree_stream.Record
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
-        trees.write(root, _for_this_user(source.values(part, record)), note)
+        tree_stream.write(root, _for_this_user(source.values(part, record)), note)
         for volume in root.iterdir() if recording.is_on() else ():
             recorded_volumes.mark(volume)
-        folders.sync(root)
+        sync_file_system(root)
     if refused:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
 
 
-def _for_this_user(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
+def _for_this_user(records: Iterable[tree_stream.Record]) -> Iterator[tree_stream.Record]:
     """Give files the nearest IDs that this process has, or records, and mark the PVs."""
     last_uid, last_gid = users.last_ids()
     may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not recording.is_on()
     mark = None
     for each in records:
-        if isinstance(each, trees.Entry):
+        if isinstance(each, tree_stream.Entry):
             mark = dict(each.xattrs).get(REAL_IDS[0]) if each.depth == 0 else mark
             if recording.is_on():  # with ONE_OWNER, root's files belong to the container's user
                 has_owner = mark == REAL_IDS[1] or bool(mark and each.uid)
-                recorded_trees.record(each, has_owner=has_owner)
+                recorded_stream.record(each, has_owner=has_owner)
             each.uid = min(each.uid, last_uid) if may_chown else os.geteuid()
             each.gid = min(each.gid, last_gid) if may_chown else os.getegid()
             if each.depth == 0:
@@ -110,7 +112,7 @@ def _for_this_user(records: Iterable[trees.Record]) -> Iterator[trees.Record]:
         yield each
 
 
-def _mark(volume: trees.Entry, *, has_ids: bool) -> None:
+def _mark(volume: tree_stream.Entry, *, has_ids: bool) -> None:
     if not stat.S_ISDIR(volume.mode):
         raise ValueError(f"the PV {os.fsdecode(volume.name)!r} is not a directory")
     had_ids = REAL_IDS in volume.xattrs

@@ -9,7 +9,7 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from pybernetes.engine.host.folders import EXCLUSIVE, SHARED, lock
+from pybernetes.engine.host.directory_locks import EXCLUSIVE, SHARED, lock
 from pybernetes.logs import get_logger
 
 from ..core.resources.groups import PODS, Values

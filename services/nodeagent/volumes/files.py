@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.engine.host import (
-    directories,
+    container_files,
     recorded_volumes,
     recording,
     user_namespace,
@@ -216,7 +216,7 @@ def release(root: Path) -> None:
             if path.name == MESSAGES:
                 continue
             if path.is_dir() and not path.is_symlink():
-                directories.remove(path)  # does not follow symlinks
+                container_files.remove(path)  # does not follow symlinks
             else:
                 path.unlink()
     memory.remove(root.parents[1], root.name)

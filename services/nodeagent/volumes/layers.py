@@ -4,7 +4,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from pybernetes.engine.host import directories, recording, user_namespace
+from pybernetes.engine.host import container_files, recording, user_namespace
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH
 
@@ -22,7 +22,7 @@ def mount(layers: Sequence[Path], target: Path) -> Path:
         from pybernetes.engine.shim.traced.layers import assemble  # few hosts need it
 
         if not is_mounted(target):
-            directories.remove(target)  # an interrupted attempt
+            container_files.remove(target)  # an interrupted attempt
             target.mkdir(parents=True)
             assemble([str(each) for each in layers], str(target))
         return target / "root"

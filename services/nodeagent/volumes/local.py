@@ -15,7 +15,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.contracts import local_volumes
-from pybernetes.engine.host import directories, folders
+from pybernetes.engine.host import container_files
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
 from pybernetes.tasks import TaskGroup
@@ -138,15 +138,15 @@ class LocalVolumes:
             async with self._freezer.changing():
                 path.rename(partial)  # so that no copy starts from a half-removed directory
         if partial.exists():
-            await asyncio.to_thread(directories.remove, partial)
+            await asyncio.to_thread(container_files.remove, partial)
             log.info("directory removed", volume=name)
         provisioned.forget(self._data_dir, name)
         await remove_finalizer(self._client, volume)
 
     async def _run_copy(self, source: Path, target: Path) -> None:
-        """Run `directories.py`; its duration depends on the volume's size. Raises OSError."""
+        """Run `file_worker.py`; its duration depends on the volume's size. Raises OSError."""
         process = await asyncio.create_subprocess_exec(
-            *(*folders.PROGRAM, "copy", source, _partial(target), target),
+            *(*container_files.PROGRAM, "copy", source, _partial(target), target),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.PIPE,

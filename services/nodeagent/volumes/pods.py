@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
-from pybernetes.engine.host import directories
+from pybernetes.engine.host import container_files
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
@@ -135,7 +135,7 @@ class PodVolumes:
         """Empty the memory-backed emptyDirs that a rootless node keeps on disk."""
         for volume in () if is_root() else pod.spec.volumes:
             if volume.empty_dir is not None and volume.empty_dir.medium:
-                await in_thread(directories.remove, self._root(pod) / volume.name)
+                await in_thread(container_files.remove, self._root(pod) / volume.name)
 
     def pods(self) -> set[str]:
         """Return the UIDs of all pods that have volumes on this node."""

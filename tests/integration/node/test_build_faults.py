@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.client import RUN, SERVE, shims
-from pybernetes.engine.host import folders
+from pybernetes.engine.host import directory_locks
 from pybernetes.linux.pids import read_proc_file
 from tests.support.builds import images
 from tests.support.builds.projects import project_in
@@ -46,7 +46,7 @@ def fill(directory, files, size=100):
 
 def assert_whole(store):
     for name in store.names():
-        with folders.locked(store.layer(name), folders.SHARED) as lock:
+        with directory_locks.locked(store.layer(name), directory_locks.SHARED) as lock:
             assert store.check(name, lock), name
 
 

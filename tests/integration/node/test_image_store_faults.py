@@ -25,9 +25,9 @@ import pytest
 
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.engine.core.manifests import layer_names
-from pybernetes.engine.host import folders
 from pybernetes.engine.images import archives, location
 from pybernetes.engine.images.store import Store, layer_name
+from pybernetes.linux.files import sync_file_system
 from pybernetes.operations.images import load_image, prune_images, remove_images
 from tests.support.image_layers import Entry, archive, digest_of, layer
 from tests.support.waiting import until
@@ -173,7 +173,7 @@ def test_no_fault_corrupts_the_store_or_loses_a_loaded_image(disk: Disk, seed: i
             check(spec, possible[spec.data_dir])
         if random.random() < 0.3:
             shutil.rmtree(purged := random.choice(specs).data_dir)
-            folders.sync(disk.path)
+            sync_file_system(disk.path)
             possible[purged] = {}
     for spec in specs:
         shutil.rmtree(spec.data_dir, ignore_errors=True)

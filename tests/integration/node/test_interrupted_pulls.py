@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.core.references import parse
-from pybernetes.engine.host import folders
+from pybernetes.engine.host import directory_locks
 from pybernetes.engine.images import add, layer_store, layers, store
 from pybernetes.engine.images.pull import Puller
 from pybernetes.engine.images.store import Store, StoredImage
@@ -21,7 +21,7 @@ from tests.support.interruptions import cancelled_at, changes_of, killed_at
 pytestmark = [pytest.mark.invariant, pytest.mark.needs("root")]
 
 LAYERS = (layer(Entry("one/file", b"1")), layer(Entry("one/two/file", b"2")))
-FILES = [Path(module.__file__) for module in (store, layer_store, layers, folders, add)]
+FILES = [Path(module.__file__) for module in (store, layer_store, layers, directory_locks, add)]
 CONCURRENCY = 8
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.host import folders
+from pybernetes.engine.host import container_files
 from pybernetes.engine.images.location import PRIVATE, VARIABLE
 
 FOR_ALL_USERS = 0o1777
@@ -57,7 +57,7 @@ def _remove(directory: Path) -> None:
     try:
         if MOUNTS.exists() and f" {directory}/" in MOUNTS.read_text():
             raise OSError("something is still mounted in it")
-        folders.remove(directory)
+        container_files.remove(directory)
     except OSError as error:
         print(f"Warning: cannot remove {directory}: {error}", file=sys.stderr)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from pybernetes.engine import spec as engine
 from pybernetes.engine.core.manifests import ImageError
-from pybernetes.engine.host import folders, user_namespace, volume_owners
+from pybernetes.engine.host import container_files, user_namespace, volume_owners
 from pybernetes.engine.images.store import Store, has_owners
 from pybernetes.engine.shim import identity
 from pybernetes.engine.spec import Spec
@@ -58,7 +58,7 @@ async def adapted(spec: Spec, mounts: Sequence[BoundMount], store: Store, locks:
             return spec  # root may use the files of every user
         old, new = (ROOT, user) if is_real else (user, ROOT)
         for volume in sorted(volumes):
-            await in_thread(folders.run_as_root, "convert", volume, *old, *new)
+            await in_thread(container_files.run_as_root, "convert", volume, *old, *new)
         if needs_copy:
             from pybernetes.engine.images.layers import ensure_copy  # rarely needed
 

@@ -29,7 +29,7 @@ from pybernetes.engine.client import (
 from pybernetes.engine.container import Container
 from pybernetes.engine.exec import ProcessExec
 from pybernetes.engine.host import recording, user_namespace
-from pybernetes.engine.host.folders import remove
+from pybernetes.engine.host.container_files import remove
 from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.engine.logs import read_log
 from pybernetes.engine.spec import Spec

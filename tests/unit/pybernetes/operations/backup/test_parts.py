@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.engine.host import trees
-from pybernetes.engine.host.trees import Data, Entry
+from pybernetes.engine.host import tree_stream
+from pybernetes.engine.host.tree_stream import Data, Entry
 from pybernetes.engine.images.layers import UNPACK
 from pybernetes.engine.images.pack import packed
 from pybernetes.operations.backup import parts
@@ -97,10 +97,10 @@ def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) ->
 
 COPY_AS_OWNER = """
 import os, pathlib
-from pybernetes.engine.host import trees
+from pybernetes.engine.host import tree_stream
 from pybernetes.linux import capabilities
 capabilities.keep_now(())
-trees.write(pathlib.Path("b"), trees.read(pathlib.Path("a"), os.listdir("a")))
+tree_stream.write(pathlib.Path("b"), tree_stream.read(pathlib.Path("a"), os.listdir("a")))
 """
 
 
@@ -121,7 +121,7 @@ def test_the_owner_copies_what_nobody_may_read(tmp_path: Path) -> None:
 
 
 def test_an_entry_that_cannot_be_saved_is_named(tmp_path: Path) -> None:
-    deepest = tmp_path.joinpath(VOLUMES, "pv", *"d" * (trees.DEPTH_MAX + 1))
+    deepest = tmp_path.joinpath(VOLUMES, "pv", *"d" * (tree_stream.DEPTH_MAX + 1))
     deepest.mkdir(parents=True)
     with pytest.raises(ClusterError) as caught:
         list(parts.packed("volumes", tmp_path))

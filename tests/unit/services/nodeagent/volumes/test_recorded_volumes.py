@@ -9,7 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.host import directories, recorded_volumes, recording, volume_owners
+from pybernetes.engine.host import (
+    file_worker,
+    recorded_volumes,
+    recording,
+    volume_owners,
+)
 from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership
 from pybernetes.linux.users import ID_MAX, Ids
@@ -63,7 +68,7 @@ def test_the_records_of_a_volume_and_its_clone_become_real(volume: Path) -> None
     with traced():
         mount(volume)
     write_as_tracer(volume)
-    directories.copy(volume, volume.with_name(".clone"), clone := volume.with_name("clone"))
+    file_worker.copy(volume, volume.with_name(".clone"), clone := volume.with_name("clone"))
     for each in (volume, clone):
         mount(each)
         assert (real(each), recorded(each)) == (REAL, {})

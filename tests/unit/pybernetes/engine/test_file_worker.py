@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.host import directories, trees
+from pybernetes.engine.host import file_worker, tree_stream
 from pybernetes.linux import mounting
 
 MIB = 1 << 20
@@ -21,7 +21,7 @@ def source(tmp_path: Path) -> Path:
 
 def copied(source: Path, parent: Path | None = None) -> Path:
     parent = parent or source.parent
-    directories.copy(source, parent / ".target", parent / "target")
+    file_worker.copy(source, parent / ".target", parent / "target")
     return parent / "target"
 
 
@@ -73,7 +73,7 @@ def test_copy_discards_what_an_interrupted_one_left(source: Path, tmp_path: Path
 
 
 def test_failed_copy_leaves_nothing(source: Path, tmp_path: Path) -> None:
-    source.joinpath(*"d" * (trees.DEPTH_MAX + 1)).mkdir(parents=True)
+    source.joinpath(*"d" * (tree_stream.DEPTH_MAX + 1)).mkdir(parents=True)
     with pytest.raises(OSError, match="nested more than 256 deep"):
         copied(source)
     assert [*tmp_path.iterdir()] == [source]

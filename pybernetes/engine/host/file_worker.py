@@ -15,22 +15,22 @@ from pathlib import Path
 import msgspec
 
 from pybernetes.linux import IS_LINUX
-from pybernetes.linux.files import sync_directory
+from pybernetes.linux.files import sync_directory, sync_file_system
 from pybernetes.linux.users import Ids
 
-from . import folders, recorded_volumes, trees, usage, volume_owners
+from . import container_files, recorded_volumes, tree_stream, usage, volume_owners
 
 
 def copy(source: Path, partial: Path, target: Path) -> None:
     """Copy a tree to `partial`, and rename it to `target` when complete. Raises OSError."""
-    remove(partial)
+    container_files.remove(partial)
     _require_space(source, target.parent)
     is_recorded = recorded_volumes.marker(source).exists()
     try:
         if IS_LINUX:
-            records = trees.read(source.parent, [source.name])
-            trees.write(partial.parent, _changed(records, 0, name=os.fsencode(partial.name)))
-            folders.sync(partial)
+            records = tree_stream.read(source.parent, [source.name])
+            tree_stream.write(partial.parent, _changed(records, 0, name=os.fsencode(partial.name)))
+            sync_file_system(partial)
         else:  # without containers, nothing changes files during the copy or owns any
             shutil.copytree(source, partial, symlinks=True)
             os.sync()
@@ -39,7 +39,7 @@ def copy(source: Path, partial: Path, target: Path) -> None:
         if is_recorded:
             recorded_volumes.mark(target)
     except OSError:
-        remove(partial)
+        container_files.remove(partial)
         raise
     partial.rename(target)
     sync_directory(target.parent)
@@ -48,14 +48,8 @@ def copy(source: Path, partial: Path, target: Path) -> None:
 def copy_for(source: Path, target: Path, owner: Ids) -> None:
     """Fill `target` with copies of the entries of `source`, all with one owner. Raises OSError."""
     _require_space(source, target)
-    records = trees.read(source, os.listdir(source))
-    trees.write(target, _changed(records, sys.maxsize, uid=owner.uid, gid=owner.gid))
-
-
-def remove(path: Path) -> None:
-    """Remove a tree, if any. Raises OSError."""
-    if path.exists():
-        folders.remove(path)
+    records = tree_stream.read(source, os.listdir(source))
+    tree_stream.write(target, _changed(records, sys.maxsize, uid=owner.uid, gid=owner.gid))
 
 
 def _require_space(source: Path, directory: Path) -> None:
@@ -65,11 +59,11 @@ def _require_space(source: Path, directory: Path) -> None:
 
 
 def _changed(
-    records: Iterable[trees.Record], depth: int, **fields: object
-) -> Iterator[trees.Record]:
+    records: Iterable[tree_stream.Record], depth: int, **fields: object
+) -> Iterator[tree_stream.Record]:
     """Set fields of the entries down to this depth."""
     for each in records:
-        is_changed = isinstance(each, trees.Entry) and each.depth <= depth
+        is_changed = isinstance(each, tree_stream.Entry) and each.depth <= depth
         yield msgspec.structs.replace(each, **fields) if is_changed else each
 
 
@@ -101,7 +95,7 @@ def main(*arguments: str) -> None:
             case ("realize", path, *ids):
                 recorded_volumes.realize(Path(path), Ids(*map(int, ids)))
             case ("remove", path):
-                folders.remove_own(Path(path))
+                container_files.remove_own(Path(path))
     except OSError as error:
         sys.exit(error.strerror or str(error))
 

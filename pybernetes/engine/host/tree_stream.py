@@ -18,7 +18,8 @@ from typing import Annotated, Final
 
 import msgspec
 
-from .folders import DIRECTORY_FLAGS, xattr_names
+from pybernetes.linux.files import DIRECTORY_FLAGS
+from pybernetes.linux.xattrs import xattr_names
 
 DEPTH_MAX: Final = 256
 """The deepest directory; each level costs a descriptor and stack frames."""

@@ -1,0 +1,54 @@
+"""Locks on directories that several processes share, and that any one of them may remove.
+
+The kernel releases a directory lock when its process exits, even after a crash.
+"""
+
+import fcntl
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from pybernetes.linux.files import DIRECTORY_FLAGS
+
+SHARED = fcntl.LOCK_SH
+EXCLUSIVE = fcntl.LOCK_EX
+
+
+def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
+    """Lock a directory with flock; the lock lasts until the returned descriptor is closed.
+
+    Return None if the directory is missing, or if it is locked and `wait` is false.
+    """
+    try:
+        descriptor = os.open(path, DIRECTORY_FLAGS)
+    except FileNotFoundError:
+        return None
+    try:
+        fcntl.flock(descriptor, kind | (0 if wait else fcntl.LOCK_NB))
+        if is_same(path, descriptor):
+            return descriptor
+    except BlockingIOError:
+        pass
+    os.close(descriptor)
+    return None
+
+
+@contextmanager
+def locked(path: Path, kind: int, *, wait: bool = False) -> Iterator[int | None]:
+    """Hold a `lock` during a block."""
+    descriptor = lock(path, kind, wait=wait)
+    try:
+        yield descriptor
+    finally:
+        if descriptor is not None:
+            fcntl.flock(descriptor, fcntl.LOCK_UN)  # another thread may have forked
+            os.close(descriptor)
+
+
+def is_same(path: Path, descriptor: int) -> bool:
+    """Return whether `path` still refers to the opened directory."""
+    try:
+        return os.path.samestat(os.stat(path, follow_symlinks=False), os.fstat(descriptor))
+    except FileNotFoundError:
+        return False

@@ -1,0 +1,22 @@
+"""Extended attributes of files. Source: xattr(7)."""
+
+import errno
+import os
+import sys
+
+CAPABILITY = "security.capability"
+"""The capabilities that a program gets when it starts."""
+ACCESS_ACL = "system.posix_acl_access"
+DEFAULT_ACL = "system.posix_acl_default"
+"""The ACL that the new entries of a directory get, in place of the umask."""
+
+
+def xattr_names(file: int | str | os.PathLike[str]) -> list[str]:
+    """List a file's extended attributes, if its file system has any."""
+    try:
+        if sys.platform == "linux":
+            return os.listxattr(file)
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+    return []
