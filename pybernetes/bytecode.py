@@ -51,8 +51,9 @@ def _is_safe(directory: Path) -> bool:
 
 def _prune(cache: str) -> None:
     """Delete the bytecode of installations that are gone. The cache mirrors their paths."""
-    import shutil
+    from pybernetes.linux.removal import remove_tree
 
     for directory, _, _ in os.walk(cache):
         if not os.path.isdir(directory.removeprefix(cache) or "/"):
-            shutil.rmtree(directory, ignore_errors=True)  # another process may be pruning too
+            with suppress(OSError):  # stale bytecode only takes space
+                remove_tree(directory)

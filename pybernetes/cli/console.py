@@ -4,11 +4,11 @@ import argparse
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs, hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery.names import PORT_MAX
 
 from .arguments import Commands, control_plane
@@ -75,6 +75,6 @@ def _admin(spec: ClusterSpec) -> "Access":
     from pybernetes.component.trust import TlsFiles
 
     namespace = "default"
-    with TemporaryDirectory() as scratch, suppress(KubeconfigError):  # the user may have edited it
-        namespace = load(Path(scratch), spec.kubeconfig, spec.context).namespace
+    with temporary_directory() as scratch, suppress(KubeconfigError):  # the user may have edited it
+        namespace = load(scratch, spec.kubeconfig, spec.context).namespace
     return Access(f"{spec.api_address}:{spec.api_port}", TlsFiles.of_admin(spec.pki), namespace)

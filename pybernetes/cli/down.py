@@ -5,9 +5,11 @@ import argparse
 from pybernetes.cluster import run_dir, subordinate_data
 from pybernetes.cluster.moves import DisplacedError
 from pybernetes.cluster.spec import ClusterError, load
+from pybernetes.linux.removal import ForeignMountError
 from pybernetes.operations import activity
 from pybernetes.operations.machines import local
-from pybernetes.operations.up import purge, stop
+from pybernetes.operations.purge import purge
+from pybernetes.operations.up import stop
 
 from .arguments import Commands, data_dir, existing, other_users_cluster, own_clusters
 
@@ -42,7 +44,7 @@ def _down(arguments: argparse.Namespace) -> int:
         try:
             purge(spec.data_dir)
         except OSError as error:
-            if lost is None:
+            if lost is None or isinstance(error, ForeignMountError):
                 raise
             raise ClusterError(f"cannot delete {error.filename}: {lost}") from error
         print("The cluster is down.")

@@ -18,7 +18,7 @@ from pybernetes.operations.backup.destinations import Directory
 from pybernetes.operations.in_docker import container as containers
 from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
-from pybernetes.operations.up import purge
+from pybernetes.operations.purge import purge
 
 from . import backup, build, in_docker_up, logs
 from .arguments import data_dir, existing, without_selection

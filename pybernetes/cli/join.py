@@ -12,8 +12,9 @@ from pybernetes.cluster.spec import CONTAINERD, ClusterError, ClusterSpec, load,
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.operations.machines import local, token_text
+from pybernetes.operations.purge import purge
 from pybernetes.operations.systemd import service as systemd
-from pybernetes.operations.up import bring_up, purge, stop
+from pybernetes.operations.up import bring_up, stop
 
 from .arguments import Commands, add_docker_login, add_timeout, data_dir
 

@@ -21,7 +21,8 @@ from pybernetes.machinery import durations, releases
 from pybernetes.operations import activity, status
 from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.kind import kubeconfigs, sudo
-from pybernetes.operations.up import purge, stop
+from pybernetes.operations.purge import purge
+from pybernetes.operations.up import stop
 
 KIND_VERSION = "0.30.0"
 """The release of kind whose arguments are accepted."""

@@ -1,11 +1,11 @@
 """Creates a client from a kubeconfig."""
 
-import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 from pybernetes.component.rpc.channel import dial
+from pybernetes.linux.temporary import temporary_directory
 
 from . import kubeconfig as kubeconfigs
 from .objects import TIMEOUT_S, ObjectsClient
@@ -31,8 +31,8 @@ async def connect(
     KubeconfigError if the kubeconfig is invalid or unsupported.
     """
     path = Path(kubeconfig) if kubeconfig is not None else None
-    with tempfile.TemporaryDirectory(prefix="pybernetes-client-") as scratch:
-        access = kubeconfigs.load(Path(scratch), path, context)
+    with temporary_directory(prefix="pybernetes-client-") as scratch:
+        access = kubeconfigs.load(scratch, path, context)
         channel = dial(access.target, access.tls, server_name=access.server_name or None)
         async with channel:
             yield ObjectsClient(

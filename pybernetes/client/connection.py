@@ -1,11 +1,11 @@
 """gRPC and REST clients with the credentials of one kubeconfig, for commands that need both."""
 
-import tempfile
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 
 from pybernetes.component.rpc.channel import dial
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.primitives.dataclass import dataclass
 
 from . import kubeconfig as kubeconfigs
@@ -35,8 +35,8 @@ async def open_connection(
     strict: bool = True,
 ) -> AsyncIterator[Connection]:
     """Like `connect`; `strict` is as in `kubeconfig.load`. Raises KubeconfigError."""
-    with tempfile.TemporaryDirectory(prefix="pybernetes-client-") as scratch:
-        access = kubeconfigs.load(Path(scratch), kubeconfig, context, strict=strict)
+    with temporary_directory(prefix="pybernetes-client-") as scratch:
+        access = kubeconfigs.load(scratch, kubeconfig, context, strict=strict)
         async with connection_to(access, field_manager, timeout_s) as connection:
             yield connection
 

@@ -2,10 +2,10 @@
 
 from contextlib import suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pybernetes.client.kubeconfig import Access, KubeconfigError, default_paths, load
 from pybernetes.component.tls import TlsFiles
+from pybernetes.linux.temporary import temporary_directory
 
 from . import data_dirs
 from .spec import ClusterError, ClusterSpec
@@ -17,10 +17,10 @@ def of_kubeconfig(path: Path | None = None, context: str = "") -> ClusterSpec | 
     None if that cluster is not local, or the kubeconfig is missing or invalid.
     """
     # RuntimeError: the user has no home directory. TypeError: a section is not a list.
-    with suppress(KubeconfigError, OSError, RuntimeError, TypeError), TemporaryDirectory() as keys:
+    with suppress(KubeconfigError, OSError, RuntimeError, TypeError), temporary_directory() as keys:
         # `data_dirs.find` lacks a cluster with --data-dir that is down or in Docker.
         beside = [data_dirs.resolve(each).parent for each in ([path] if path else default_paths())]
-        return local_cluster(load(Path(keys), path, context), *beside)
+        return local_cluster(load(keys, path, context), *beside)
     return None
 
 

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pybernetes.contracts.signers import PROXY_HOSTS, PROXY_USER
 from pybernetes.formats import yaml_values
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery.resource import Json
 
 from .pki import phases, rotation_state
@@ -69,8 +69,8 @@ def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
     from .pki.issuer import issue, make_ca  # slow to import
 
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
-    with TemporaryDirectory(prefix="pybernetes-token-") as scratch:
-        name, directory = PROXY_USER + token_id, Path(scratch)
+    with temporary_directory(prefix="pybernetes-token-") as scratch:
+        name, directory = PROXY_USER + token_id, scratch
         files = issue(make_ca(spec.pki), name, (), PROXY_HOSTS, directory, lifetime=lifetime)
         return _certificate(files.cert, files.key)
 

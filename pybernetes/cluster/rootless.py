@@ -6,7 +6,6 @@ Like a pod, and unlike a service, it keeps running when the supervisor is replac
 import gc
 import json
 import os
-import shutil
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Interface
@@ -14,6 +13,7 @@ from ipaddress import IPv4Interface
 from pybernetes.linux import high_ports
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.process_title import set_process_title
+from pybernetes.linux.removal import remove_tree
 from pybernetes.linux.rootless_network import FAILURE, SETTINGS, SOCKET, RootlessNetwork
 
 from . import forks, networks, programs, run_dir
@@ -117,5 +117,4 @@ def stop(spec: ClusterSpec) -> None:
 def _forget_failure(spec: ClusterSpec) -> None:
     for name in (FAILURE, high_ports.MARKER):
         run_dir.remove_marker(spec.run / name)
-    with suppress(FileNotFoundError):
-        shutil.rmtree(spec.run / high_ports.DIVERTED)
+    remove_tree(spec.run / high_ports.DIVERTED)

@@ -8,7 +8,6 @@ import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
@@ -19,6 +18,7 @@ from pybernetes.engine.core.references import DIGEST, parse
 from pybernetes.engine.images import load, location
 from pybernetes.engine.images.layer_store import BUILDS, LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.runtime.detect import (
@@ -268,8 +268,8 @@ def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
             else "an image (Docker and Podman are not installed)"
         )
         raise ClusterError(f"{source} is neither a file nor {where}")
-    with TemporaryDirectory(prefix="pybernetes-") as directory:
-        path = Path(directory) / "image.tar"
+    with temporary_directory() as directory:
+        path = directory / "image.tar"
         _run(engine, "image", "save", "--output", str(path), source)
         yield path
 

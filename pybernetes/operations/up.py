@@ -34,7 +34,6 @@ from pybernetes.cluster.plan import NETWORK
 from pybernetes.cluster.spec import (
     BACKUP_SCHEDULE,
     CHANGEABLE,
-    CLUSTERS,
     LOOPBACK,
     NODE_SIZE,
     ClusterError,
@@ -470,26 +469,3 @@ def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False
     if not is_clean or (remove_pods and cleanup.has_pods(spec)):
         cleanup.clean_unsupervised(spec, STOP_TIMEOUT_S, remove_pods=remove_pods)
     launch.forget(spec)
-
-
-def purge(directory: Path, *, keeps_directory: bool = False) -> None:
-    """Delete a cluster's data directory, except for the named clusters below it."""
-    from pybernetes.engine.host.container_files import remove
-    from pybernetes.services.nodeagent.host import private_dirs
-
-    systemd.remove(directory)
-    # cluster.json last, so that a purge that has failed can be repeated
-    for each in sorted(directory.iterdir(), key=lambda each: each.name == "cluster.json"):
-        if each.is_dir() and not each.is_symlink():
-            if each.name != CLUSTERS:
-                remove(each)
-        else:
-            each.unlink()
-    private_dirs.prune()
-    parent_dirs = (
-        [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
-    )
-    for each in (directory, *parent_dirs):
-        if keeps_directory or each.is_symlink() or any(each.iterdir()):
-            return
-        each.rmdir()

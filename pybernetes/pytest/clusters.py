@@ -8,6 +8,7 @@ from functools import partial
 from importlib import import_module
 from itertools import count
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -26,7 +27,8 @@ from pybernetes.cluster.spec import (
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
 from pybernetes.contracts import node_size
-from pybernetes.linux import IS_LINUX
+from pybernetes.linux import IS_LINUX, mounting
+from pybernetes.linux.removal import require_no_mounts
 from pybernetes.machinery import releases
 from pybernetes.operations import faults
 from pybernetes.primitives.cached import cached_property
@@ -283,11 +285,26 @@ def _stop(spec: ClusterSpec) -> None:
     if not run_dir.end_supervisor(spec.run, run_dir.locked_by(spec.run), STOP_TIMEOUT_S):
         faults.run("down", f"--data-dir={spec.data_dir}")
     launch.forget(spec)
+    _protect_mounts(spec.data_dir)
     if spec.is_rootless_full:  # pytest could not remove the files of subordinate IDs
         from pybernetes.engine.host.container_files import remove
 
         for path in (spec.image_store, *spec.data_dir.glob("nodes/*/local-volumes")):
             remove(path)
+
+
+def _protect_mounts(data_dir: Path) -> None:
+    """Raise ForeignMountError if a test has left a mount in a stopped cluster's directory.
+
+    The directory is first moved out of pytest's, whose later removal would cross the mount.
+    """
+    if mounting.below(data_dir):
+        refuge = Path(mkdtemp(prefix="pybernetes-mounted-"))
+        try:
+            data_dir.rename(refuge)
+        except OSError:  # --basetemp is on another file system
+            refuge.rmdir()
+        require_no_mounts(data_dir, refuge)
 
 
 def _require_linux(what: str) -> None:

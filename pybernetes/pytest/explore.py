@@ -2,7 +2,6 @@
 
 import asyncio
 import inspect
-import tempfile
 import traceback
 import warnings
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
@@ -14,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.testbed.core.report import Outcome, Report, Step
 from pybernetes.testbed.core.reproduction import literal
 from pybernetes.testbed.explore import scenario as defaults
@@ -142,11 +142,9 @@ async def _steps(
     async def live() -> None:
         await is_over.wait()
 
-    with tempfile.TemporaryDirectory(dir=parent.directory) as directory:
+    with temporary_directory(parent=parent.directory) as directory:
         spec, life = target.spec, asyncio.ensure_future(live())
-        cluster = type(parent)(
-            spec.kubeconfig, Path(directory), parent._background, spec=spec, life=life
-        )
+        cluster = type(parent)(spec.kubeconfig, directory, parent._background, spec=spec, life=life)
         cluster._access = Access(target.connection)  # whose deadline outlasts a webhook's
         cluster.settled = settled  # which also waits for this run's operator
         steps = all_steps(cluster)

@@ -5,7 +5,6 @@ import re
 import shutil
 import stat
 import subprocess
-import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -21,6 +20,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.resources import UnknownResource
 from pybernetes.component import yaml_text
 from pybernetes.formats import yaml_values
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import pod_configuration
@@ -75,8 +75,8 @@ def _render(path: Path, namespace: str) -> list[Json]:
         except ValueError as error:
             if OLD_PATCHES not in str(error):
                 raise
-        with tempfile.TemporaryDirectory() as directory:
-            return _output(command, _upgraded(source, Path(directory)))
+        with temporary_directory() as directory:
+            return _output(command, _upgraded(source, directory))
     if source.is_dir() and not any(each.suffix in manifests.SUFFIXES for each in source.iterdir()):
         below = sorted(str(each) for each in path.iterdir() if manifests.template_kind(each))
         hint = f"; these are: {', '.join(below)}" if below else ""

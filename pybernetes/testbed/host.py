@@ -141,9 +141,6 @@ def _clock_offset(origin: Origin) -> timedelta:
 
 
 def _remove_data(spec: ClusterSpec) -> None:
-    for each in spec.data_dir.iterdir():
-        if each.is_dir() and not each.is_symlink():
-            if each != spec.logs:
-                remove(each)
-        else:
-            each.unlink()
+    for path in spec.data_dir.iterdir():
+        if path != spec.logs:
+            remove(path)

@@ -1,7 +1,6 @@
 """Prepares one copy of an operator: its credentials, fault proxy, files, ports and webhooks."""
 
 import os
-import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING
 from pybernetes.client.connection import Connection
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.ports import reserved_port
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.primitives.dataclass import dataclass
 
 from . import accounts
@@ -88,7 +88,7 @@ async def launch(
     if deploy and not account:
         account = f"{deploy.pod.metadata.namespace}/{deploy.pod.spec.service_account_name}"
     async with AsyncExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pybernetes-run-")))
+        directory = stack.enter_context(temporary_directory(prefix="pybernetes-run-"))
         user = await accounts.of_operator(kubeconfig, directory, ca_dir, client, account, namespace)
         proxy = await stack.enter_async_context(FaultProxy(user, faults=faults, log=log))
         certificates = directory / "tmp" / CERTIFICATES

@@ -10,7 +10,6 @@ import os
 import socket
 import subprocess
 import sys
-import tempfile
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial
@@ -19,6 +18,7 @@ from typing import Any
 
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.component import yaml_text
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.services.nodeagent.runtime.localhost import connected
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
@@ -44,8 +44,8 @@ def can_isolate() -> bool:
     if sys.platform != "linux":
         return False
     ours, theirs = socket.socketpair()
-    with ours, theirs, tempfile.TemporaryDirectory() as directory:
-        place(Path(directory), ACCOUNT).mkdir(parents=True)
+    with ours, theirs, temporary_directory() as directory:
+        place(directory, ACCOUNT).mkdir(parents=True)
         command = (*PYTHON, SCRIPT, directory, str(theirs.fileno()), "0")
         trial = subprocess.run(
             command, pass_fds=[theirs.fileno()], capture_output=True, timeout=START_S, check=False

@@ -2,15 +2,14 @@
 
 import base64
 import copy
-import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cache
-from pathlib import Path
 from typing import Any
 
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
@@ -34,9 +33,9 @@ def certificate() -> Mapping[str, bytes]:
     """Return the files of the serving certificate that this process gives to operators."""
     from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
 
-    with tempfile.TemporaryDirectory() as directory:
-        ca = make_ca(Path(directory), name="webhooks")
-        files = issue(ca, "operator", (), (LOOPBACK, "localhost"), Path(directory), file_name="tls")
+    with temporary_directory() as directory:
+        ca = make_ca(directory, name="webhooks")
+        files = issue(ca, "operator", (), (LOOPBACK, "localhost"), directory, file_name="tls")
         return {each.name: each.read_bytes() for each in (files.ca, files.cert, files.key)}
 
 

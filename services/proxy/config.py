@@ -173,11 +173,10 @@ def with_kubeconfig(config: Config, resources: ExitStack) -> Config:
     """
     if config.kubeconfig is None:
         return config
-    from tempfile import TemporaryDirectory
-
     from pybernetes.client import kubeconfig as kubeconfigs
+    from pybernetes.linux.temporary import temporary_directory
 
-    scratch = Path(resources.enter_context(TemporaryDirectory(prefix="pybernetes-proxy-")))
+    scratch = resources.enter_context(temporary_directory(prefix="pybernetes-proxy-"))
     try:
         access = kubeconfigs.load(scratch, config.kubeconfig, kubeconfigs.PROXY)
     except kubeconfigs.KubeconfigError as error:

@@ -7,6 +7,7 @@ from pathlib import Path
 TESTS = Path(__file__).parents[1]
 HAS_TESTS = re.compile(r"^(async def test_|def test_|class Test[A-Z])", re.MULTILINE)
 RUN_BY_NAME = {
+    "benchmarks/bench_testing.py": "the benchmark runs its own file",
     "integration/cluster/inside_gvisor.py": "a test runs it in a sandbox",
     "integration/cluster/inside_unprivileged.py": "a test runs it in a container",
     "integration/workloads/guestbook_in_chromium.py": "`make browser` runs it",

@@ -6,23 +6,19 @@ work is then done by `file_worker.py`, as root of a user namespace.
 
 import errno
 import os
-import shutil
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
-FLAT_DEPTH_MAX = 8
+from pybernetes.linux.removal import remove_tree
+
 PROGRAM = (sys.executable, "-P", "-m", "pybernetes.engine.host.file_worker")
 
 
 def remove(path: Path) -> None:
-    """Remove a directory recursively, even files of a rootless container's users."""
-    if not path.exists():
-        return
+    """Like `remove_tree`, also for the files of a rootless container's users. Raises OSError."""
     try:
-        remove_own(path)
+        remove_tree(path)
     except PermissionError:
         if os.geteuid() == 0:
             raise
@@ -37,32 +33,3 @@ def run_as_root(command: str, *arguments: object) -> None:
         cause = process.stderr.read().decode(errors="replace").strip()
         if status := process.wait():
             raise OSError(errno.EIO, cause or f"{command} ended with {status}", str(arguments[0]))
-
-
-def remove_own(path: Path) -> None:
-    """Remove a directory recursively, regardless of its permissions."""
-
-    def retry(function: Callable[[str], Any], name: str, _error: object) -> None:
-        os.chmod(os.path.dirname(name), 0o700)
-        if function in (os.open, os.scandir, os.listdir):
-            os.chmod(name, 0o700)
-            remove_own(Path(name))
-        else:
-            function(name)
-
-    try:
-        shutil.rmtree(path, onerror=None if os.geteuid() == 0 else retry)
-    except RecursionError:  # before Python 3.12
-        _flatten(path)
-        remove_own(path)
-
-
-def _flatten(top: Path) -> None:
-    """Move deeply nested directories to the top."""
-    pending = [(top, 0)]
-    for directory, depth in pending:
-        directory.chmod(0o700)
-        if depth > FLAT_DEPTH_MAX:
-            directory, depth = directory.rename(top / os.urandom(8).hex()), 1
-        children = (each for each in directory.iterdir() if not each.is_symlink() and each.is_dir())
-        pending += [(each, depth + 1) for each in children]

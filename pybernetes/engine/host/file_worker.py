@@ -16,6 +16,7 @@ import msgspec
 
 from pybernetes.linux import IS_LINUX
 from pybernetes.linux.files import sync_directory, sync_file_system
+from pybernetes.linux.removal import remove_tree
 from pybernetes.linux.users import Ids
 
 from . import container_files, recorded_volumes, tree_stream, usage, volume_owners
@@ -95,7 +96,7 @@ def main(*arguments: str) -> None:
             case ("realize", path, *ids):
                 recorded_volumes.realize(Path(path), Ids(*map(int, ids)))
             case ("remove", path):
-                container_files.remove_own(Path(path))
+                remove_tree(path)
     except OSError as error:
         sys.exit(error.strerror or str(error))
 

@@ -22,7 +22,6 @@ import tarfile
 from collections.abc import Iterator
 from posixpath import normpath
 from posixpath import split as split_path
-from shutil import rmtree
 from tarfile import TarInfo
 from typing import IO, Any, cast
 
@@ -30,6 +29,7 @@ from pybernetes.linux import capabilities, namespaces, ownership_records, users
 from pybernetes.linux.capabilities import DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP, SYS_ADMIN
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.linux.ownership_records import PREFIX, Ownership
+from pybernetes.linux.removal import remove_tree
 
 from ..layer_stack import OPAQUE_MARKER, WHITEOUT
 
@@ -235,7 +235,7 @@ class Layer:
             self._whiteouts.discard(path)
             self._parents.clear()  # one may lead through this path, which can become a symlink
             if stat.S_ISDIR(old.st_mode):
-                rmtree(path)
+                remove_tree(path)
                 self._times = {x: self._times[x] for x in filter(os.path.lexists, self._times)}
                 self._opaque = set(filter(os.path.lexists, self._opaque))
                 self._whiteouts = set(filter(os.path.lexists, self._whiteouts))

@@ -23,7 +23,7 @@ from pybernetes.engine.images.store import Store
 from pybernetes.linux.files import sync_directory
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
-from ..up import purge
+from ..purge import purge
 from . import (
     archive,
     control_plane,

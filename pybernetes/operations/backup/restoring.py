@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import IO, Any
 
 from pybernetes.cluster import hints, launch, networks, ports, preflight, run_dir
@@ -18,6 +17,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import environment_prefix
 from pybernetes.component.rpc.transports import VARIABLE
 from pybernetes.linux.files import sync_directory
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import control_plane_files, external_etcd
@@ -254,8 +254,8 @@ def _set_aside(old: ClusterSpec) -> None:
 
 async def _load_etcd(spec: ClusterSpec, shared: Shared, backup: Backup, run: Progress) -> None:
     """Load the external etcd. A failure leaves the data directory's cluster as it was."""
-    with TemporaryDirectory(PARTIAL, "etcd.", spec.data_dir) as scratch:
-        staged = control_plane_files.install(replace(spec, data_dir=Path(scratch)), shared)
+    with temporary_directory(prefix="etcd.", suffix=PARTIAL, parent=spec.data_dir) as scratch:
+        staged = control_plane_files.install(replace(spec, data_dir=scratch), shared)
         async with etcd.connect(stores.servers(staged)) as store:
             await store.require_empty(run.id)
             progress.write(spec.data_dir, run)

@@ -6,9 +6,9 @@ import shlex
 import shutil
 import sys
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pybernetes import own_process
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery.releases import Release
 
 HASH_DIGITS = 12
@@ -34,7 +34,7 @@ def write(release: Release, parent: Path) -> Path:
         "etcd": _script(ETCD_HELP, "etcd"),
         "kube-apiserver": _script(APISERVER_HELP, "apiserver", release.name),
     }
-    with TemporaryDirectory(dir=directory) as staging:
+    with temporary_directory(parent=directory) as staging:
         for name, script in scripts.items():
             Path(staging, name).touch(mode=0o755)
             Path(staging, name).write_bytes(os.fsencode(script))
@@ -42,7 +42,7 @@ def write(release: Release, parent: Path) -> Path:
         path = [each for each in os.get_exec_path() if Path(each).resolve().parent != parent]
         if kubectl := shutil.which("kubectl", path=os.pathsep.join(path)):
             Path(staging, "kubectl").symlink_to(os.path.abspath(kubectl))
-        for file in list(Path(staging).iterdir()):
+        for file in list(staging.iterdir()):
             file.replace(directory / file.name)
     return directory
 

@@ -3,11 +3,10 @@
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.run import Service
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.services.apiserver.config import Config
 from pybernetes.services.apiserver.workers import first as apiserver
 from pybernetes.services.controller import app as controller
@@ -18,7 +17,7 @@ async def start(
     names: tuple[str, ...], config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack
 ) -> Service:
     """Start both. envtest keeps the key of its client CA, so we need another to authenticate."""
-    directory = Path(resources.enter_context(TemporaryDirectory(prefix="pybernetes-envtest-")))
+    directory = resources.enter_context(temporary_directory(prefix="pybernetes-envtest-"))
     client = issue(
         make_ca(directory), "system:kube-controller-manager", ("system:masters",), (), directory
     )

@@ -12,7 +12,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Final
 
 import orjson
@@ -23,6 +22,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.trust import TlsFiles, insecure_context
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.primitives.dataclass import dataclass
@@ -63,7 +63,7 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
     Raises ClusterError, OSError.
     """
     target = options.target
-    with TemporaryDirectory(prefix="pybernetes-join-") as scratch:
+    with temporary_directory(prefix="pybernetes-join-") as scratch:
         ca, cluster_id = spec.pki / calls.CA, ""
         bundle, server_time = b"", None
         try:

@@ -1,7 +1,6 @@
 """`pybernetes leave` for this machine, and `pybernetes remove` for a dead one."""
 
 import asyncio
-import shutil
 import socket
 from dataclasses import replace
 from typing import Final
@@ -10,6 +9,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
+from pybernetes.linux.removal import remove_tree
 from pybernetes.machinery.errors import NotFound, Unauthorized
 from pybernetes.rpc.machines import v1_pb2 as pb
 
@@ -40,8 +40,7 @@ def delete_credentials(spec: ClusterSpec) -> None:
     """Delete a stopped machine's keys and data, except images, volumes, logs and replaced.*."""
     (spec.data_dir / local.REMOVED).touch()
     for name in (spec.pki.name, "store-1", COPIES):
-        if (spec.data_dir / name).exists():
-            shutil.rmtree(spec.data_dir / name)
+        remove_tree(spec.data_dir / name)
     for file in (
         spec.kubeconfig,
         spec.api_servers_file,

@@ -2,12 +2,12 @@
 
 import asyncio
 import os
-import tempfile
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
 
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.resource import Json, Resource
 
@@ -41,8 +41,8 @@ async def set_up(case: Case, then: Callable[[Target], Awaitable[None]], target: 
 
 async def steps(case: Case, target: Target) -> AsyncGenerator[Step, None]:
     """Yield each step as soon as it is performed. Raises ExploreError."""
-    with tempfile.TemporaryDirectory(prefix="pybernetes-kuttl-") as directory:
-        run = _Run(case, target, Path(directory))
+    with temporary_directory(prefix="pybernetes-kuttl-") as directory:
+        run = _Run(case, target, directory)
         for step, code in zip(case.steps, code_of(case), strict=True):
             timeout_s = step.checks.timeout or run.timeout_s
             await run.perform(step, timeout_s)

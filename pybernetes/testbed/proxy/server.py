@@ -4,7 +4,6 @@ import asyncio
 import base64
 import secrets
 import ssl
-import tempfile
 import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack
@@ -17,6 +16,7 @@ from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import SystemClock
 from pybernetes.formats import yaml_values
 from pybernetes.formats.http1 import HttpError
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.logs import NullOutput, write_to
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.tasks import TaskGroup
@@ -45,8 +45,8 @@ _NAMES: Final = (HOST, "localhost", "kubernetes.default.svc")
 @cache
 def _certificate() -> tuple[ssl.SSLContext, bytes]:
     """Return the TLS context of this process's proxies, and its CA. No key stays on disk."""
-    with tempfile.TemporaryDirectory(prefix=f"{_NAME}-") as directory:
-        files = issue(make_ca(Path(directory)), _NAME, (), _NAMES, Path(directory))
+    with temporary_directory(prefix=f"{_NAME}-") as directory:
+        files = issue(make_ca(directory), _NAME, (), _NAMES, directory)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(files.cert, files.key)
         return context, files.ca.read_bytes()
@@ -135,7 +135,7 @@ class FaultProxy:
 
     async def __aenter__(self) -> Self:
         async with AsyncExitStack() as stack:
-            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=f"{_NAME}-")))
+            directory = stack.enter_context(temporary_directory(prefix=f"{_NAME}-"))
             access = kubeconfigs.load(directory, self._upstream_kubeconfig)
             self._upstream, self._namespace = Upstream(access), access.namespace
             stack.callback(self._upstream.close)

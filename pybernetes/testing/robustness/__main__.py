@@ -4,11 +4,12 @@ reproduce them.
 
 import argparse
 import asyncio
-import shutil
 import sys
 import tempfile
 from collections import Counter
 from pathlib import Path
+
+from pybernetes.linux.removal import remove_tree
 
 from .check import Guarantees, check_history
 from .faults import FAULTS
@@ -49,7 +50,7 @@ def main() -> int:
         _count(totals, report)
         _print(_summary(report))
         if not report.violations and not arguments.keep:
-            shutil.rmtree(directory)
+            remove_tree(directory)
             continue
         report.history.save(directory / "history.jsonl")
         for violation in report.violations[:10]:

@@ -1,13 +1,13 @@
 """Membership faults: replacing members with empty ones, and transferring leadership."""
 
 import asyncio
-import shutil
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 import grpc
 
+from pybernetes.linux.removal import remove_tree
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 
@@ -41,7 +41,7 @@ async def replace(target: FaultTarget) -> None:
             victim.is_removed = True
             victim.kill()
             victim.expected_exit_faults -= 1
-            shutil.rmtree(victim.root / "data", ignore_errors=True)
+            remove_tree(victim.root / "data")
             as_learner = target.rng.random() < 0.5
             new = await _retry(
                 deadline_s, lambda: _ensure_added(target, others, victim, as_learner=as_learner)

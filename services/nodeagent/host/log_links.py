@@ -10,10 +10,10 @@ Source: kubelet, pkg/kubelet/kuberuntime (helpers.go, legacy.go).
 import os
 from contextlib import suppress
 from pathlib import Path
-from shutil import rmtree
 from typing import Final
 
 from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.engine.host import container_files
 from pybernetes.linux.files import names_in
 from pybernetes.logs import get_logger
 
@@ -88,13 +88,13 @@ def remove(data_dir: Path, uid: str) -> None:
     for name in names_in(root / PODS):
         if name.endswith(f"_{uid}"):
             _unlist(root, root / PODS / name)
-            rmtree(root / PODS / name, ignore_errors=True)
+            container_files.remove(root / PODS / name)
 
 
 def remove_all(data_dir: Path) -> None:
     """Remove the links of all pods. Other files, which pods wrote, stay as in any hostPath."""
     for name in (CONTAINERS, PODS):
-        rmtree(root_of(data_dir) / name, ignore_errors=True)
+        container_files.remove(root_of(data_dir) / name)
 
 
 def _unlist(root: Path, path: Path) -> None:

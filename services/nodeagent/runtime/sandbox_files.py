@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
 from posixpath import normpath
-from shutil import rmtree
 
 import orjson
+
+from pybernetes.linux.removal import remove_tree
 
 from ..core.resources.storage import SHARED, Storage
 from ..host.disks import files_usage
@@ -68,5 +69,4 @@ class SandboxFiles:
 
     def remove(self, uid: str) -> None:
         """Remove a pod's directory if it exists."""
-        if self.folder(uid).exists():
-            rmtree(self.folder(uid))
+        remove_tree(self.folder(uid))

@@ -7,13 +7,13 @@ replaced whole, so that a reader never sees half of an update. Source: Kubernete
 
 import hashlib
 import os
-import shutil
 import stat
 from collections.abc import Iterable, Set
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
 from pybernetes.engine.host.privileges import is_host_root, is_root
+from pybernetes.linux.removal import remove_tree
 
 from ..core.volumes.kinds import File
 from .ownership import set_group, set_mode
@@ -34,7 +34,7 @@ def write(directory: Path, files: Iterable[File], group: int | None) -> None:
     target = directory / f"..{digest.hexdigest()[:16]}"
     data = directory / DATA
     if not (data.is_symlink() and os.readlink(data) == target.name and _is_whole(target, ordered)):
-        shutil.rmtree(target, ignore_errors=True)
+        remove_tree(target)
         _write(target, ordered)
         set_group(target, group, read_only=True)
         temporary = directory / f"{DATA}.new"
@@ -83,4 +83,4 @@ def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:
         if path.is_symlink():
             path.unlink()
         elif path.name.startswith(".."):
-            shutil.rmtree(path)
+            remove_tree(path)

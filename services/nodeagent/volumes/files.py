@@ -10,7 +10,6 @@
 import errno
 import os
 import shlex
-import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
@@ -26,6 +25,7 @@ from pybernetes.engine.host import (
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH, path_of
+from pybernetes.linux.removal import remove_tree
 from pybernetes.machinery.host_restrictions import format_needs_root
 
 from ..core.pods.environment import ConfigError
@@ -202,23 +202,16 @@ def unbind(root: Path) -> None:
 def remove(root: Path) -> None:
     """Remove a pod's volumes; mounted data is unmounted, never deleted. Raises OSError."""
     release(root)
-    if root.is_dir():
-        shutil.rmtree(root)
+    remove_tree(root)
 
 
 def release(root: Path) -> None:
     """Like `remove`, but keep the termination messages of a terminal pod. Raises OSError."""
     if root.is_dir():
         mounting.unmount_below(root)
-        if mounting.below(root):
-            raise OSError(errno.EBUSY, "something is still mounted", str(root))
         for path in root.iterdir():
-            if path.name == MESSAGES:
-                continue
-            if path.is_dir() and not path.is_symlink():
-                container_files.remove(path)  # does not follow symlinks
-            else:
-                path.unlink()
+            if path.name != MESSAGES:
+                container_files.remove(path)
     memory.remove(root.parents[1], root.name)
 
 

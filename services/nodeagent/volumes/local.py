@@ -16,6 +16,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.contracts import local_volumes
 from pybernetes.engine.host import container_files
+from pybernetes.linux.removal import require_no_mounts
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
 from pybernetes.tasks import TaskGroup
@@ -135,6 +136,7 @@ class LocalVolumes:
         partial = _partial(path)
         is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
         if is_deleted and provisioned.is_managed(volume) and path.exists():
+            require_no_mounts(path)  # the rename would move a mount from where its owner put it
             async with self._freezer.changing():
                 path.rename(partial)  # so that no copy starts from a half-removed directory
         if partial.exists():

@@ -5,12 +5,12 @@ so a node without pods leaves nothing behind.
 """
 
 import os
-import shutil
 import threading
 from pathlib import Path
 
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux import mounting
+from pybernetes.linux.removal import remove_tree
 
 _lock = threading.Lock()
 
@@ -41,9 +41,8 @@ def remove(data_dir: Path, uid: str) -> None:
     top = data_dir / "memory"
     with _lock:
         if pods(data_dir) - {uid}:
-            shutil.rmtree(top / uid, ignore_errors=not (top / uid).exists())
+            remove_tree(top / uid)
             return
         if os.path.ismount(top):
             mounting.unmount(top)  # discards all contents atomically
-        if top.is_dir():
-            shutil.rmtree(top)
+        remove_tree(top)

@@ -6,12 +6,12 @@ This is etcd's layout, so etcd's tools can save these backups and verify that th
 
 import asyncio
 import os
-import shutil
 from collections.abc import AsyncIterator, Iterable, Mapping
 from hashlib import sha256
 from io import BufferedReader, BytesIO
 from pathlib import Path
 
+from pybernetes.linux.removal import remove_tree
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core import snapshot
@@ -147,7 +147,7 @@ async def write_member(state: State, options: Restore, token: str) -> int:
     members = initial_members(cluster, options.members, is_tls=options.is_tls)
     local_member = next(member for member in members if member.name == options.name)
     scratch = target.with_name(target.name + ".restoring")
-    shutil.rmtree(scratch, ignore_errors=True)  # left by an interrupted restore
+    remove_tree(scratch)  # left by an interrupted restore
     disk = SystemDisk()
     with locked_directory(scratch) as directory:
         owner = Owner(FORMAT, f"{cluster:x}", member_name(local_member.id), options.name)

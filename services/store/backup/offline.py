@@ -3,10 +3,10 @@
 import shutil
 from contextlib import closing
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import msgspec
 
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core.command import UnknownFormat, decode
@@ -47,8 +47,10 @@ def replay(directory: Path, name: str) -> Replayed:
     disk = NoFsyncDisk()
     if read_owner(disk, directory, name) is None:
         raise WrongDirectory(f"{directory} has no store data")
-    with TemporaryDirectory(".partial", f"{directory.name}.", directory.parent) as scratch:
-        copy = Path(scratch)
+    with temporary_directory(
+        prefix=f"{directory.name}.", suffix=".partial", parent=directory.parent
+    ) as scratch:
+        copy = scratch
         for each in (WAL, SNAPSHOTS):
             (copy / each).mkdir()
             for file in (directory / each).glob("*"):  # copytree would hide the errno

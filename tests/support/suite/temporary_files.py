@@ -20,7 +20,6 @@ from pybernetes.engine.host import container_files
 from pybernetes.engine.images.location import PRIVATE, VARIABLE
 
 FOR_ALL_USERS = 0o1777
-MOUNTS = Path("/proc/self/mounts")
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -53,10 +52,7 @@ def pytest_runtest_protocol() -> Generator[None, object, object]:
 
 
 def _remove(directory: Path) -> None:
-    """Remove a directory unless something is mounted in it, which may be the host's files."""
     try:
-        if MOUNTS.exists() and f" {directory}/" in MOUNTS.read_text():
-            raise OSError("something is still mounted in it")
         container_files.remove(directory)
     except OSError as error:
         print(f"Warning: cannot remove {directory}: {error}", file=sys.stderr)

@@ -8,9 +8,9 @@ from collections.abc import AsyncGenerator
 from contextlib import closing
 from itertools import pairwise
 from pathlib import Path
-from shutil import rmtree
 
 from pybernetes.engine.logs import POLL_S, LogReader
+from pybernetes.linux.removal import remove_tree
 from pybernetes.rpc.cri import v1_pb2 as pb
 
 from ...core.node.settings import Settings
@@ -90,11 +90,11 @@ class Logs:
 
     def forget(self, uid: str, name: str, attempt: int) -> None:
         """Remove the log of a run."""
-        _remove(self._path(uid, name, attempt).parent)
+        remove_tree(self._path(uid, name, attempt).parent)
 
     def remove(self, uid: str) -> None:
         """Remove the logs of a pod."""
-        _remove(self.root / uid)
+        remove_tree(self.root / uid)
 
     def _path(self, uid: str, name: str, attempt: int) -> Path:
         return self.root / uid / name / str(attempt) / LOG
@@ -106,8 +106,3 @@ def rotate_files(log: Path, files_max: int) -> None:
     for newer, older in reversed(list(pairwise(files))):
         if newer.exists():
             newer.replace(older)
-
-
-def _remove(directory: Path) -> None:
-    if directory.exists():
-        rmtree(directory)

@@ -366,8 +366,7 @@ class ProcessRuntime(ContainerRuntime):
         await self.release_network(uid)
         for locks in self._mounted.pop(uid, {}).values():
             locks.close()
-        if files.path.exists():
-            await in_thread(remove, files.path)
+        await in_thread(remove, files.path)
         self._images.release()
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
