@@ -60,7 +60,7 @@ def _build(arguments: argparse.Namespace) -> int:
 
 def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Path | None) -> None:
     """Build for a cluster, or into the archive `to`. Raises ClusterError."""
-    from pybernetes.engine.builder.core.dockerfile import BuildError
+    from pybernetes.engine.builder.core.errors import BuildError
     from pybernetes.engine.core.references import parse
     from pybernetes.operations.build import build_archive, build_for_cluster
 
@@ -92,14 +92,14 @@ def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Pat
 
 def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Request":
     from pybernetes.engine.builder.builder import Request
-    from pybernetes.engine.builder.core.dockerfile import lines_of, parse
-    from pybernetes.engine.builder.core.patterns import Rules
+    from pybernetes.engine.builder.core.dockerfile import decode_lines, parse
+    from pybernetes.engine.builder.core.patterns import IgnoreRules
 
     candidates = (Path(f"{file}.dockerignore"), context / ".dockerignore")
     ignore_file = next(filter(os.path.exists, candidates), None)
     with _explained(str(ignore_file)):
-        lines = lines_of(_read(ignore_file)) if ignore_file else []
-        ignored = Rules(each for each in lines if not each.startswith("#"))
+        lines = decode_lines(_read(ignore_file)) if ignore_file else []
+        ignored = IgnoreRules(each for each in lines if not each.startswith("#"))
     given = (each.partition("=") for each in arguments.build_arg)
     return Request(
         dockerfile=parse(_read(Path("/dev/stdin") if arguments.file == "-" else file)),
@@ -114,11 +114,11 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
 
 
 def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
-    from pybernetes.engine.builder.core.steps import options_of
+    from pybernetes.engine.builder.core.mounts import parse_options
 
     for text in texts:
         with _explained("--secret"):
-            options = options_of(text)
+            options = parse_options(text)
         id, kind = options.pop("id", ""), options.pop("type", "")
         source, variable = options.pop("source", ""), options.pop("env", "")
         if options or not id or kind not in ("", "env", "file") or (source and variable):
@@ -135,10 +135,10 @@ def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
 
 def output_of(text: str) -> Path:
     """Parse --output, which may also have Docker's form. Raises ClusterError."""
-    from pybernetes.engine.builder.core.steps import options_of
+    from pybernetes.engine.builder.core.mounts import parse_options
 
     with _explained("--output"):
-        options = options_of(text) if text.startswith(("type=", "dest=")) else {"dest": text}
+        options = parse_options(text) if text.startswith(("type=", "dest=")) else {"dest": text}
     text, kind = options.pop("dest", ""), options.pop("type", "docker")
     if options or text in ("", "-") or kind not in ("docker", "oci"):
         raise ClusterError("--output: expected FILE or type=docker,dest=FILE")

@@ -24,10 +24,12 @@ from ..images.store import EMPTY_LAYER, StoredImage
 from ..spec import Mode, StartError
 from .bases import Bases, Sources
 from .cache import Cache
-from .core.dockerfile import BuildError, Dockerfile, Instruction, instructions
-from .core.patterns import Rules, clean, has_wildcard
+from .core.dockerfile import Dockerfile
+from .core.errors import BuildError
+from .core.instructions import Instruction, parse_instructions
+from .core.patterns import IgnoreRules, clean_path, has_wildcard
 from .core.settings import Settings
-from .core.steps import Copy, Run
+from .core.steps import Copy, Run, parse_step
 from .core.words import expand
 from .files import of_context
 from .layering import Files, Layering, Record
@@ -53,7 +55,7 @@ class Request:
 
     dockerfile: Dockerfile
     context: Path
-    ignored: Rules
+    ignored: IgnoreRules
     hidden: tuple[Path, ...] = ()
     """Directories that are no part of the context, like the store."""
     target: str = ""
@@ -118,7 +120,7 @@ class _Builder:
         self._names = [each.name for each in self._stages]
         self._built: dict[int | str, Built] = {}
         """Stages by their index, and images by their name."""
-        self._outer = Settings(config={}, env={}, given=request.arguments, outer={})
+        self._outer = Settings(build_args=request.arguments)
         self._declared = {*PROXIES}
 
     async def target(self) -> Built:
@@ -131,7 +133,7 @@ class _Builder:
         env = {side + key: value for side in ("BUILD", "TARGET") for key, value in parts.items()}
         env["TARGETSTAGE"] = self._names[index] or "default"
         self._outer = replace(self._outer, env={k: given.get(k, v) for k, v in env.items()})
-        for each in self._request.dockerfile.arguments:
+        for each in self._request.dockerfile.global_args:
             with _failing_at(each):
                 self._outer = self._outer.apply(each)
         if "error=true" in self._request.dockerfile.directives.get("check", ""):
@@ -148,9 +150,10 @@ class _Builder:
         start, *rest = self._stages[index].instructions
         with _failing_at(start):
             base = await self._base(index, start)
-        settings, triggers = base.settings.on_stage()
+        settings = base.settings.for_new_stage()
+        triggers = base.settings.triggers
         try:
-            triggered = [y for x in triggers for y in instructions(x.split("\n"))]
+            triggered = [y for x in triggers for y in parse_instructions(x.split("\n"))]
         except BuildError as error:
             raise BuildError(f"ONBUILD of the base: {error}", start.line) from error
         plan, files, history = [], base.files, [*base.history]
@@ -158,11 +161,11 @@ class _Builder:
         for each in (*(replace(x, line=start.line) for x in triggered), *rest):
             with _failing_at(each):
                 settings = settings.apply(each)
-                plan.append((each, step := settings.step(each), dict[str, Files]()))
+                plan.append((each, step := parse_step(each, settings), dict[str, Files]()))
                 self._declared |= settings.env.keys() if each.name == "ARG" else set()
                 for source in step.sources if isinstance(step, Copy) and not step.origin else ():
                     if not has_wildcard(source):
-                        context.require(clean(source))
+                        context.require(clean_path(source))
         for each, step, origins in plan:
             with _failing_at(each):
                 users = step.mounts if isinstance(step, Run) else [step] if step else []
@@ -179,7 +182,7 @@ class _Builder:
         return self._built[index]
 
     async def _base(self, index: int, start: Instruction) -> Built:
-        name = expand(start.rest.split()[0], self._outer.env, start.escape)
+        name = expand(start.arguments.split()[0], self._outer.env, start.escape)
         _check_platform(expand(start.flag("platform"), self._outer.env, start.escape))
         is_stage = bool(name) and name.lower() in self._names[:index]
         stage = await self._stage(self._names.index(name.lower())) if is_stage else None
@@ -188,14 +191,14 @@ class _Builder:
 
     async def _image(self, name: str) -> Built:
         if name == "scratch":
-            return Built(self._outer.on_image({"config": {"WorkingDir": "/"}}))
+            return Built(self._outer.for_image({"config": {"WorkingDir": "/"}}))
         if name not in self._built:
             image = await self._bases.find(name)
             names = tuple(each for each in image.layers if each != EMPTY_LAYER)
             files = Files(names, manifests.diff_ids(image.document, len(names)), image.size_bytes)
             listed = unmarshal(fields(image.document).get("history"), [{str: object}])
             history = listed or [{}] * len(names)
-            self._built[name] = Built(self._outer.on_image(image.document), files, tuple(history))
+            self._built[name] = Built(self._outer.for_image(image.document), files, tuple(history))
         return self._built[name]
 
     async def _origin(self, index: int, name: str) -> Files:

@@ -31,8 +31,9 @@ from ..images.layers import Pieces
 from ..images.pack import TYPES
 from ..images.unpack import CHUNK, OVERLAY_XATTRS, XATTR, decompress
 from ..layer_stack import WHITEOUT
-from .core.patterns import Rules, clean, has_wildcard
-from .core.steps import Copy, changed_mode, parse_id
+from .core.patterns import IgnoreRules, clean_path, has_wildcard
+from .core.permissions import apply_chmod, parse_id
+from .core.steps import Copy
 from .files import File, Tree, resolve
 
 if sys.version_info >= (3, 14):
@@ -101,11 +102,11 @@ class Copier:
         if not (step.sources or step.urls):
             yield from self._parents()
         if self._whole:
-            path = self._source.require(clean(self._whole))[0]
+            path = self._source.require(clean_path(self._whole))[0]
             yield from self._walk(self._source, path, step.destination, {})
         for text in step.sources:
             fixed = takewhile(lambda name: not has_wildcard(name), text.split("/"))
-            self._source.require(clean("/".join(fixed)))
+            self._source.require(clean_path("/".join(fixed)))
             if step.keeps_parents:
                 yield from self._with_parents(text)
             for path in () if step.keeps_parents else self._source.matching(text):
@@ -122,7 +123,7 @@ class Copier:
 
     def _one(self, path: str) -> Iterator[Member]:
         resolved, file = self._source.require(path)
-        name, rules = posixpath.basename(path), Rules(self._step.excludes)
+        name, rules = posixpath.basename(path), IgnoreRules(self._step.excludes)
         if file.is_directory:
             yield from self._contents(self._source.without(rules, resolved), resolved)
         else:
@@ -137,9 +138,9 @@ class Copier:
     def _with_parents(self, text: str) -> Iterator[Member]:
         top, _, pattern = text.partition("/./") if "/./" in text else ("", "", text)
         for path in self._source.matching(top):
-            included = ["**", f"!{clean(pattern)}"] if clean(pattern) else []
+            included = ["**", f"!{clean_path(pattern)}"] if clean_path(pattern) else []
             resolved = self._source.require(path)[0]
-            tree = self._source.without(Rules([*included, *self._step.excludes]), resolved)
+            tree = self._source.without(IgnoreRules([*included, *self._step.excludes]), resolved)
             yield from self._contents(tree, resolved)
 
     def _contents(self, tree: Tree, path: str) -> Iterator[Member]:
@@ -174,7 +175,7 @@ class Copier:
 
         def inside(path: str) -> str:
             """Resolve the directories of a member's path, with the destination as the root."""
-            parent, _, last = clean(path).rpartition("/")
+            parent, _, last = clean_path(path).rpartition("/")
             return f"{root}{resolve(parent, lambda each: self._get(root + each))}/{last}"
 
         root = resolve(top, self._get)
@@ -182,7 +183,7 @@ class Copier:
             with _archive(file) as tar:
                 while (member := tar.next()) is not None:
                     tar.members.clear()  # type: ignore[attr-defined]
-                    if not clean(member.name):
+                    if not clean_path(member.name):
                         continue
                     info, to = _member_header(member), inside(member.name)
                     yield from self._directories(to.rpartition("/")[0], is_implied=True)
@@ -232,7 +233,7 @@ class Copier:
     def _target(self, name: str) -> str:
         """Return where a single file goes."""
         old = self._get(path := resolve(self._step.destination, self._get))
-        to = f"{path}{clean(name)}" if old and old.is_directory else path
+        to = f"{path}{clean_path(name)}" if old and old.is_directory else path
         if (old := self._get(to)) and old.is_directory:
             raise ValueError(f"{name} is a file, but {to} is a directory in the image")
         return to
@@ -249,7 +250,7 @@ class Copier:
         info.name, info.linkname = path, target
         info.uid, info.gid = owner or self._owner or (info.uid, info.gid)
         if not target:
-            info.mode = changed_mode(info.mode | stat.S_IFDIR * info.isdir(), mode)
+            info.mode = apply_chmod(info.mode | stat.S_IFDIR * info.isdir(), mode)
         if info.isdir():
             self._groups[path] = _passed_on(info)
         if info.isdir() or target or self._get(path):

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ..images.unpack import LINKS_MAX
 from ..layer_stack import visible_entries
-from .core.patterns import Pattern, Rules, clean, has_wildcard
+from .core.patterns import IgnoreRules, Pattern, clean_path, has_wildcard
 
 
 class File(NamedTuple):
@@ -53,7 +53,7 @@ class Tree:
         parent, _, name = path.rpartition("/")
         return self.children(parent).get(name) if path else self._root
 
-    def without(self, rules: Rules, top: str = "") -> "Tree":
+    def without(self, rules: IgnoreRules, top: str = "") -> "Tree":
         """Return the tree without the files that rules exclude below a directory."""
 
         def is_kept(path: str, file: File) -> bool:
@@ -70,9 +70,9 @@ class Tree:
     def matching(self, text: str) -> list[str]:
         """Return the paths that a source of COPY names. Raises ValueError."""
         if not has_wildcard(text):
-            return [clean(text)]
+            return [clean_path(text)]
         paths = [""]
-        for part in clean(text).split("/")[1:]:
+        for part in clean_path(text).split("/")[1:]:
             pattern, listed = Pattern(part), (resolve(each, self.get) for each in paths)
             paths = [
                 f"{x}/{y}" for x in listed for y in sorted(self.children(x)) if pattern.matches(y)
@@ -95,7 +95,7 @@ class Tree:
             return [line.split(":") for line in lines if line.count(":") > 2]
 
 
-def of_context(directory: Path, rules: Rules, hidden: Sequence[Path]) -> Tree:
+def of_context(directory: Path, rules: IgnoreRules, hidden: Sequence[Path]) -> Tree:
     """Return the context as it is from now on, without some directories of the host."""
     skipped = {*map(os.path.realpath, hidden)}
 

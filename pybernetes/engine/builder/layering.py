@@ -19,7 +19,8 @@ from ..images.pack import packed
 from ..images.store import EMPTY_LAYER, layer_name
 from .cache import Cache, key_of
 from .copying import Copier
-from .core.steps import Copy, Mount, Run
+from .core.mounts import RunMount
+from .core.steps import Copy, Run
 from .files import Tree, of_layers, resolve
 from .running import Runner
 
@@ -89,7 +90,7 @@ class Layering:
     async def run(self, step: Run, below: Files, origins: Mapping[str, Files]) -> Record:
         binds = [each for each in step.mounts if each.type == "bind"]
 
-        def copier_of(mount: Mount) -> Copier:
+        def copier_of(mount: RunMount) -> Copier:
             source = self._tree(origins[mount.origin]) if mount.origin else self.context()
             return Copier(Copy(destination=BOUND), source, of_layers(()), whole=mount.source or "/")
 
@@ -104,7 +105,7 @@ class Layering:
             return record
         with self.cache.layers.temporary() as (directory, lock), ExitStack() as stack:
             self.runner.prepare(directory, stack)
-            bound, digests = dict[Mount, Path](), []
+            bound, digests = dict[RunMount, Path](), []
             for number, each in enumerate(binds):
                 (copy := directory / f"bind-{number}").mkdir()
                 await layers.unpack(copy, lock, layers.streamed((copier := copier_of(each)).tar()))

@@ -29,7 +29,8 @@ from ..shim.root import overlay_options
 from ..stopping import stop
 from .cache import Cache, key_of
 from .changes import keep_changes
-from .core.steps import Mount, Run
+from .core.mounts import RunMount
+from .core.steps import Run
 from .files import Tree, of_layers, resolve
 
 HOSTNAME = "pybernetes-build"
@@ -70,7 +71,7 @@ class Runner:
             unmount(lower)
 
     async def run(
-        self, step: Run, layers: Sequence[Path], directory: Path, bound: Mapping[Mount, Path]
+        self, step: Run, layers: Sequence[Path], directory: Path, bound: Mapping[RunMount, Path]
     ) -> Path:
         """Return the directory with the changes. Raises ValueError, OSError and StartError.
 
@@ -113,7 +114,7 @@ class Runner:
         return top
 
     async def _mounts(
-        self, step: Run, directory: Path, bound: Mapping[Mount, Path], stack: ExitStack
+        self, step: Run, directory: Path, bound: Mapping[RunMount, Path], stack: ExitStack
     ) -> list[spec.Mount]:
         hosts = f"{read_if_present('/etc/hosts')}\n127.0.0.1 localhost {HOSTNAME}\n"
         texts = {
@@ -150,7 +151,7 @@ class Runner:
             self.say_once("warning: under the tracer, a tmpfs is a directory without a size limit")
         _own(path, 0, 0, 0o1777)
 
-    async def _caches(self, mounts: Sequence[Mount], stack: ExitStack) -> dict[Mount, Path]:
+    async def _caches(self, mounts: Sequence[RunMount], stack: ExitStack) -> dict[RunMount, Path]:
         """Lock the directories of cache mounts, in an order in which builds cannot deadlock."""
         paths = {
             x: self.cache.mount(key_of(layer_name("-"), x.id, x.uid, x.gid, x.mode))
@@ -171,7 +172,7 @@ class Runner:
             os.utime(path)
         return {each: path / "files" for each, path in paths.items()}
 
-    def _lock(self, path: Path, wanted: Mount, kind: int) -> int | None:
+    def _lock(self, path: Path, wanted: RunMount, kind: int) -> int | None:
         if not path.exists():
             with self.cache.layers.temporary() as (directory, _):
                 ((new := directory / "new") / "files").mkdir(parents=True)

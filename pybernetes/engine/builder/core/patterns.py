@@ -1,4 +1,4 @@
-"""The patterns of .dockerignore and of COPY's sources. Pure.
+"""The paths and patterns of .dockerignore and of COPY's sources. Pure.
 
 Source: Docker's manual, "Build context"; Go's path.Match.
 """
@@ -6,84 +6,130 @@ Source: Docker's manual, "Build context"; Go's path.Match.
 import posixpath
 import re
 from collections.abc import Iterable
+from typing import NamedTuple
 
-TOKEN = re.compile(r"(?s)\*\*/?|\\.|\[\^?(?:\\.|[^]\\])+\]|.")
-WILDCARD = re.compile(r"(?:\\.|[^\\])*?[*?[]")
+TOKEN = re.compile(
+    r"""
+      \*\*/?                    # any number of directories
+    | \\.                       # an escaped character
+    | \[\^?(?:\\.|[^]\\])+\]    # a character class
+    | .
+    """,
+    re.DOTALL | re.VERBOSE,
+)
+UP_TO_WILDCARD = re.compile(r"(?:\\.|[^\\])*?[*?[]")
+LITERAL_IN_CLASS = re.compile(r"\\.|[\[&|~]")
+"""What is a plain character in a class of Go's, but may have a meaning in one of Python's."""
 
 
-def clean(path: str) -> str:
+def clean_path(path: str) -> str:
     """Return a path from the root, without `..` or a trailing slash; the root itself is empty."""
     return posixpath.normpath("/" + path.lstrip("/")).rstrip("/")
 
 
 def has_wildcard(path: str) -> bool:
-    return WILDCARD.match(path) is not None
+    return UP_TO_WILDCARD.match(path) is not None
 
 
 class Pattern:
-    """Matches whole paths."""
+    """A pattern that matches whole paths."""
 
     def __init__(self, text: str) -> None:
         """Raises ValueError."""
         tokens = TOKEN.findall(text)
-        if {"[", "\\"} & {*tokens}:
+        if "[" in tokens or "\\" in tokens:  # an unfinished class or escape
             raise ValueError(f"invalid pattern {text}")
-        parts = (_translate(each, is_last=n == len(tokens)) for n, each in enumerate(tokens, 1))
+        parts = [
+            _token_to_regex(token, is_last=number == len(tokens))
+            for number, token in enumerate(tokens, start=1)
+        ]
         try:
-            self._regex = re.compile(f"(?s){''.join(parts)}")
+            self._regex = re.compile("".join(parts), re.DOTALL)
         except re.error:
             raise ValueError(f"invalid pattern {text}") from None
-        self.prefix = re.split(r"[*?[\\]", text)[0]
-        """What every match starts with."""
+        self._literal_prefix = re.split(r"[*?[\\]", text)[0]
 
     def matches(self, path: str) -> bool:
-        return bool(self._regex.fullmatch(path))
+        return self._regex.fullmatch(path) is not None
+
+    def may_match_below(self, directory: str) -> bool:
+        """Return False if the text before the first wildcard rules out a directory's files."""
+        start = f"{directory}/"
+        return start.startswith(self._literal_prefix) or self._literal_prefix.startswith(start)
 
 
-def _translate(token: str, *, is_last: bool) -> str:
+def _token_to_regex(token: str, *, is_last: bool) -> str:
     if token.startswith("**"):
         return ".*" if is_last else "(?:.*/)?"
+    if token == "*":
+        return "[^/]*"
+    if token == "?":
+        return "[^/]"
     if token.startswith("["):
-        return "[" + re.sub(r"\\.|[\[&|~]", lambda x: re.escape(x[0][-1]), token[1:])
-    return {"*": "[^/]*", "?": "[^/]"}.get(token) or re.escape(token[-1])
+        return "[" + LITERAL_IN_CLASS.sub(lambda match: _literal(match.group()), token[1:])
+    return _literal(token)
 
 
-class Rules:
+def _literal(token: str) -> str:
+    """Return the regular expression for a character, which may follow a backslash."""
+    return re.escape(token[-1])
+
+
+class _Rule(NamedTuple):
+    pattern: Pattern
+    excludes: bool
+    """False for an exception, which starts with `!`."""
+
+
+class _Verdict(NamedTuple):
+    path: str
+    is_excluded: bool
+    applied_rules: set[_Rule]
+    """The rules that also apply to everything below the path."""
+
+
+class IgnoreRules:
     """Patterns that exclude paths, or include them again after a `!`. The last match decides."""
 
     def __init__(self, lines: Iterable[str]) -> None:
         """Raises ValueError."""
-        self._rules: list[tuple[Pattern, bool]] = []
-        for line in filter(None, map(str.strip, lines)):
-            if not (text := line.removeprefix("!").strip()):
-                raise ValueError("a pattern must follow !")
-            pattern = Pattern(posixpath.normpath(text).lstrip("/"))
-            self._rules.append((pattern, not line.startswith("!")))
-        self._latest: dict[int, tuple[str, bool, set[int]]] = {}
-        """The last result of each depth: a walk needs those of the directories above it."""
+        self._rules = [_parse_rule(line.strip()) for line in lines if line.strip()]
+        self._latest_by_depth: dict[int, _Verdict] = {}
+        """A cache that stays small: a walk only asks again about the directories above it."""
 
     def excludes(self, path: str) -> bool:
         """Return whether a relative path is excluded."""
-        return bool(self._rules) and self._matches(path)[1]
-
-    def _matches(self, path: str) -> tuple[str, bool, set[int]]:
-        """Return a path, whether it is excluded, and the rules that apply to all below it.
-
-        As in Docker, a rule that would change nothing for a directory is not passed on: after
-        `**/*.pyc` and `!src`, src/a.pyc stays excluded.
-        """
-        if (latest := self._latest.get(path.count("/"))) and latest[0] == path:
-            return latest
-        parent, is_excluded = path.rpartition("/")[0], False
-        matched = {*self._matches(parent)[2]} if parent else set()
-        for index, (pattern, excludes) in enumerate(self._rules):
-            if index in matched or (excludes != is_excluded and pattern.matches(path)):
-                matched.add(index)
-                is_excluded = excludes
-        self._latest[path.count("/")] = result = path, is_excluded, matched
-        return result
+        return bool(self._rules) and self._verdict(path).is_excluded
 
     def may_include_below(self, directory: str) -> bool:
-        """Return whether an excluded directory must be searched."""
-        prefixes = (each.prefix for each, excludes in self._rules if not excludes)
-        return any(f"{directory}/"[: len(x)] == x[: len(directory) + 1] for x in prefixes)
+        """Return whether an excluded directory must be searched for exceptions."""
+        exceptions = (rule for rule in self._rules if not rule.excludes)
+        return any(rule.pattern.may_match_below(directory) for rule in exceptions)
+
+    def _verdict(self, path: str) -> _Verdict:
+        depth = path.count("/")
+        latest = self._latest_by_depth.get(depth)
+        if latest and latest.path == path:
+            return latest
+        applied_rules: set[_Rule] = set()
+        if parent := posixpath.dirname(path).rstrip("/"):
+            applied_rules.update(self._verdict(parent).applied_rules)
+        is_excluded = False
+        for rule in self._rules:
+            # As in Docker, a rule that would change nothing for a directory is not passed on:
+            # after `**/*.pyc` and `!src`, src/a.pyc stays excluded.
+            would_change = rule.excludes != is_excluded
+            if rule in applied_rules or (would_change and rule.pattern.matches(path)):
+                applied_rules.add(rule)
+                is_excluded = rule.excludes
+        verdict = _Verdict(path, is_excluded, applied_rules)
+        self._latest_by_depth[depth] = verdict
+        return verdict
+
+
+def _parse_rule(line: str) -> _Rule:
+    text = line.removeprefix("!").strip()
+    if not text:
+        raise ValueError("a pattern must follow !")
+    pattern = Pattern(posixpath.normpath(text).lstrip("/"))
+    return _Rule(pattern, excludes=not line.startswith("!"))

@@ -7,9 +7,11 @@ import tarfile
 import pytest
 
 from pybernetes.engine.builder.copying import Copier
-from pybernetes.engine.builder.core.dockerfile import BuildError, parse
-from pybernetes.engine.builder.core.patterns import Rules
+from pybernetes.engine.builder.core.dockerfile import parse
+from pybernetes.engine.builder.core.errors import BuildError
+from pybernetes.engine.builder.core.patterns import IgnoreRules
 from pybernetes.engine.builder.core.settings import Settings
+from pybernetes.engine.builder.core.steps import parse_step
 from pybernetes.engine.builder.files import of_context, of_layers
 from tests.support.image_layers import Entry, layer
 
@@ -17,10 +19,10 @@ GROUP = os.getegid()
 
 
 def applied(lines):
-    settings = Settings(config={}, env={}, given={}, outer={}).on_image({})
+    settings = Settings(build_args={}).for_image({})
     for instruction in parse(f"FROM a\n{lines}".encode()).stages[0].instructions[1:]:
         settings = settings.apply(instruction)
-    return settings, settings.step(instruction)
+    return settings, parse_step(instruction, settings)
 
 
 @pytest.fixture
@@ -33,7 +35,7 @@ def members(tmp_path):
     (tmp_path / "context/p.tar").write_bytes(layer(Entry("implied/f")))
     os.chown(tmp_path / "image/shared", -1, GROUP)
     (tmp_path / "image/shared").chmod(0o2775)
-    trees = of_context(tmp_path / "context", Rules(()), ()), of_layers([tmp_path / "image"])
+    trees = of_context(tmp_path / "context", IgnoreRules(()), ()), of_layers([tmp_path / "image"])
 
     def of(line):
         step = applied(line)[1]
@@ -108,5 +110,5 @@ def test_only_a_relative_working_directory_is_normalised(path, expected):
 
 
 def test_an_exception_for_a_directory_that_is_not_excluded_has_no_effect():
-    assert Rules(["**/*.pyc", "!src"]).excludes("src/a.pyc")
-    assert not Rules(["*", "**/*.pyc", "!src"]).excludes("src/a.pyc")
+    assert IgnoreRules(["**/*.pyc", "!src"]).excludes("src/a.pyc")
+    assert not IgnoreRules(["*", "**/*.pyc", "!src"]).excludes("src/a.pyc")

@@ -4,20 +4,22 @@ import stat
 
 import pytest
 
-from pybernetes.engine.builder.core.dockerfile import BuildError, parse
-from pybernetes.engine.builder.core.patterns import Rules
+from pybernetes.engine.builder.core.dockerfile import parse
+from pybernetes.engine.builder.core.errors import BuildError
+from pybernetes.engine.builder.core.patterns import IgnoreRules
+from pybernetes.engine.builder.core.permissions import apply_chmod
 from pybernetes.engine.builder.core.settings import Settings
-from pybernetes.engine.builder.core.steps import changed_mode
+from pybernetes.engine.builder.core.steps import parse_step
 from pybernetes.engine.builder.core.words import expand
 
 TEXT = "# escape=`\nFROM a\nENV A=é `\n  # comment\n\n  B=c:\\\nRUN <<-'END'\n\techo $A\n\tEND\n"
 
 
 def last_step(*lines, **given):
-    settings = Settings(config={}, env={}, given=given, outer={}).on_image({})
+    settings = Settings(build_args=given).for_image({})
     for each in parse("\n".join(("FROM a", *lines)).encode()).stages[0].instructions[1:]:
         settings = settings.apply(each)
-        step = settings.step(each)
+        step = parse_step(each, settings)
     return step
 
 
@@ -73,7 +75,7 @@ def test_an_invalid_argument_is_named(lines, message):
 
 def test_a_malformed_base_is_refused():
     with pytest.raises(ValueError, match=r"cannot unmarshal string into Go struct field \.Shell"):
-        Settings(config={}, env={}, given={}, outer={}).on_image({"config": {"shell": "bash"}})
+        Settings(build_args={}).for_image({"config": {"shell": "bash"}})
 
 
 def test_a_cache_from_a_stage_is_a_writable_copy():
@@ -105,7 +107,7 @@ def test_variables_are_substituted_as_in_a_shell(word, value):
 
 
 def test_the_last_pattern_that_matches_a_path_or_its_directory_decides():
-    rules = Rules(["*.m[d&]", "**/*.pyc", "/build/", "!build/keep", "", " !README.md "])
+    rules = IgnoreRules(["*.m[d&]", "**/*.pyc", "/build/", "!build/keep", "", " !README.md "])
     paths = ("a.md", "sub/a.md", "README.md", "a.pyc", "a/b/c.pyc", "build/a/b", "build/keep/a")
     assert [*filter(rules.excludes, paths)] == ["a.md", "a.pyc", "a/b/c.pyc", "build/a/b"]
     assert [*filter(rules.may_include_below, ("build", "buil", "other"))] == ["build"]
@@ -116,4 +118,4 @@ def test_the_last_pattern_that_matches_a_path_or_its_directory_decides():
     [(0o600, "u=rwX,go=rX", 0o644), (stat.S_IFDIR, "a+X,u+s", 0o4111), (0o750, "o=g,g-x", 0o745)],
 )
 def test_a_symbolic_mode_is_that_of_chmod(mode, change, result):
-    assert changed_mode(mode, change) == result
+    assert apply_chmod(mode, change) == result
