@@ -1,14 +1,21 @@
-"""Attaches to a container: frames on the socket of its shim."""
+"""Attaches to a container's standard streams, through the socket of its shim."""
 
 import asyncio
-import struct
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 from pathlib import Path
 
 from pybernetes.linux.files import socket_address
 
-from .shim.console import CLOSE, HEAD, HELLO, RESIZE, STDERR, STDIN
+from .shim.attach_protocol import (
+    HEADER,
+    SOCKET_NAME,
+    TERMINAL_SIZE,
+    WITH_STDIN,
+    WITHOUT_STDIN,
+    FrameKind,
+    encode_frame,
+)
 
 CHUNK_BYTES = 1 << 16
 CLOSE_TIMEOUT_S = 1.0
@@ -23,22 +30,26 @@ class ProcessAttach:
 
     async def write(self, data: bytes) -> None:
         for start in range(0, len(data), CHUNK_BYTES):
-            await self._send(STDIN, data[start : start + CHUNK_BYTES])
+            await self._send(FrameKind.STDIN, data[start : start + CHUNK_BYTES])
 
     async def close_stdin(self) -> None:
         """Close standard input if the container has `stdinOnce`; otherwise detach."""
-        await self._send(CLOSE, b"")
+        await self._send(FrameKind.CLOSE)
 
     def resize(self, width: int, height: int) -> None:
         if not self._writer.is_closing():
-            self._writer.write(HEAD.pack(RESIZE, 4) + struct.pack(">HH", height, width))
+            size = TERMINAL_SIZE.pack(height, width)
+            self._writer.write(encode_frame(FrameKind.RESIZE, size))
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
+        """Yield the stream name and the data of each frame, until the shim disconnects."""
         with suppress(asyncio.IncompleteReadError, ConnectionError):
             while True:
-                kind, size = HEAD.unpack(await self._reader.readexactly(HEAD.size))
-                data = await self._reader.readexactly(size)
-                yield ("stderr" if kind == STDERR else "stdout"), data
+                header = await self._reader.readexactly(HEADER.size)
+                kind, payload_bytes = HEADER.unpack(header)
+                payload = await self._reader.readexactly(payload_bytes)
+                stream = "stderr" if kind == FrameKind.STDERR else "stdout"
+                yield stream, payload
 
     async def wait(self) -> int:
         """Return 0: the container's exit code is in its own record."""
@@ -51,16 +62,17 @@ class ProcessAttach:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await self._writer.wait_closed()
 
-    async def _send(self, kind: int, data: bytes) -> None:
+    async def _send(self, kind: FrameKind, payload: bytes = b"") -> None:
         if self._writer.is_closing():
             raise BrokenPipeError("the container has exited")
-        self._writer.write(HEAD.pack(kind, len(data)) + data)
+        self._writer.write(encode_frame(kind, payload))
         await self._writer.drain()
 
 
 async def attach(directory: Path, *, stdin: bool) -> ProcessAttach:
     """Connect to the shim of a container. Raises OSError if it has exited."""
-    with socket_address(directory / "attach") as address:
+    with socket_address(directory / SOCKET_NAME) as address:
         reader, writer = await asyncio.open_unix_connection(address)
-    writer.write(HEAD.pack(HELLO, 1) + (b"1" if stdin else b"0"))
+    greeting = WITH_STDIN if stdin else WITHOUT_STDIN
+    writer.write(encode_frame(FrameKind.HELLO, greeting))
     return ProcessAttach(reader, writer)

@@ -12,41 +12,57 @@ from contextlib import ExitStack, suppress
 from io import FileIO
 from pathlib import Path
 
-from .shim.descriptors import is_readable
+from pybernetes.primitives.dataclass import dataclass
+
+from .shim.descriptors import Streams, is_readable
 from .shim.terminal import open_peer, resize
 
 CHUNK_BYTES = 1 << 16
 KILLED = 137
+"""The exit code after SIGKILL, which is assumed if the shim reports none."""
 END_OF_INPUT = b"\x04"
 """The terminal's EOF character, Ctrl-D."""
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 Start = Callable[..., Awaitable[Connection]]
-"""Starts the command with `descriptors` as its stdin, stdout and stderr."""
+"""Starts the command with `descriptors` as its stdin, stdout and stderr.
+
+On the returned connection, the shim reports the exit code or an error message, and then closes.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class _Stdio:
+    """Both ends of a command's standard streams."""
+
+    command_ends: Streams
+    outputs: Mapping[str, FileIO]
+    """The files that the session reads, by stream name."""
+    stdin: FileIO | None
+    """The file that the session writes, if the command takes input."""
+    is_terminal: bool
 
 
 class ProcessExec:
     """An exec session; the command blocks unless its output is consumed."""
 
-    def __init__(
-        self,
-        shim: Connection,
-        outputs: Mapping[str, FileIO],
-        stdin: FileIO | None,
-        *,
-        is_terminal: bool,
-    ) -> None:
-        self._code, self._shim = shim
-        self._code_text = b""
-        self._outputs = outputs
-        self._stdin = stdin
-        self._is_terminal = is_terminal
-        self._files = [*outputs.values(), *([stdin] if stdin else [])]
+    def __init__(self, shim: Connection, stdio: _Stdio) -> None:
+        self._shim_reader, self._shim_writer = shim
+        self._shim_report = b""
+        self._outputs = stdio.outputs
+        self._stdin = stdio.stdin
+        self._is_terminal = stdio.is_terminal
         self._waits: set[ExitStack] = set()
-        # gVisor does not report a PTY's end. The shim's socket is readable from the exit on.
-        sockets = [self._shim.get_extra_info("socket")] if is_terminal else []
-        self._exits = [FileIO(os.dup(each.fileno())) for each in sockets]
-        self._files += self._exits
+        """One stack for each waiting task. Closing it unregisters the files and wakes the task."""
+        self._exit_notice: FileIO | None = None
+        """Becomes readable when a command with a TTY exits: gVisor does not report a PTY's end."""
+        self._files = list(stdio.outputs.values())
+        if stdio.stdin is not None:
+            self._files.append(stdio.stdin)
+        if stdio.is_terminal:
+            shim_socket = self._shim_writer.get_extra_info("socket")
+            self._exit_notice = FileIO(os.dup(shim_socket.fileno()))
+            self._files.append(self._exit_notice)
         for file in self._files:
             os.set_blocking(file.fileno(), False)
 
@@ -55,47 +71,61 @@ class ProcessExec:
         with suppress(BrokenPipeError):
             while data and self._stdin is not None and not self._stdin.closed:
                 try:
-                    data = data[os.write(self._stdin.fileno(), data) :]
+                    written_bytes = os.write(self._stdin.fileno(), data)
+                    data = data[written_bytes:]
                 except BlockingIOError:
-                    await self._ready([self._stdin], to_write=True)
+                    await self._wait_until_ready([self._stdin], to_write=True)
 
     async def close_stdin(self) -> None:
         if self._is_terminal:
             await self.write(END_OF_INPUT)
         elif self._stdin is not None:
-            self._close([self._stdin])
+            self._close_files([self._stdin])
 
     def resize(self, width: int, height: int) -> None:
         if self._is_terminal and self._stdin is not None and not self._stdin.closed:
-            resize(self._stdin.fileno(), height, width)
+            resize(self._stdin.fileno(), rows=height, columns=width)
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        remaining = dict(self._outputs)
-        while remaining:
-            await self._ready([*remaining.values(), *self._exits], to_write=False)
-            has_exited = any(each.closed or is_readable(each.fileno()) for each in self._exits)
-            for name, file in list(remaining.items()):
-                if data := _read(file):
-                    yield name, data
-                elif data is not None or has_exited:
-                    del remaining[name]
+        """Yield the stream name and the data of each read, until all outputs have ended."""
+        open_outputs = dict(self._outputs)
+        while open_outputs:
+            awaited_files = list(open_outputs.values())
+            if self._exit_notice is not None:
+                awaited_files.append(self._exit_notice)
+            await self._wait_until_ready(awaited_files, to_write=False)
+            has_exited = self._has_exit_notice()  # checked first, so that no output is missed
+            for stream, file in list(open_outputs.items()):
+                data = _read(file)
+                if data:
+                    yield stream, data
+                elif data == b"" or has_exited:
+                    del open_outputs[stream]
 
     async def wait(self) -> int:
-        # May be called repeatedly, so the bytes already read are kept.
-        self._code_text += await self._code.read()
-        if self._code_text and not self._code_text.isdigit():  # the shim could not fork, say
-            raise OSError(self._code_text.decode(errors="replace"))
-        return int(self._code_text or KILLED)
+        """Return the exit code. Raises OSError if the shim could not run the command."""
+        self._shim_report += await self._shim_reader.read()  # a second call reads nothing more
+        if not self._shim_report:
+            return KILLED
+        if not self._shim_report.isdigit():
+            raise OSError(self._shim_report.decode(errors="replace"))
+        return int(self._shim_report)
 
     async def close(self) -> None:
         try:
-            self._shim.close()  # the shim kills the command when this connection closes
+            self._shim_writer.close()  # the shim kills the command when this connection closes
         finally:
-            self._close(self._files)
+            self._close_files(self._files)
 
-    async def _ready(self, files: Iterable[FileIO], *, to_write: bool) -> None:
+    def _has_exit_notice(self) -> bool:
+        if self._exit_notice is None:
+            return False
+        return self._exit_notice.closed or is_readable(self._exit_notice.fileno())
+
+    async def _wait_until_ready(self, files: Iterable[FileIO], *, to_write: bool) -> None:
         """Wait until one of the files is ready, or any file of the session is closed."""
-        loop, is_ready = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        is_ready = asyncio.Event()
         add = loop.add_writer if to_write else loop.add_reader
         remove = loop.remove_writer if to_write else loop.remove_reader
         with ExitStack() as wait:
@@ -109,7 +139,7 @@ class ProcessExec:
                 wait.callback(remove, file.fileno())
             await is_ready.wait()
 
-    def _close(self, files: Iterable[FileIO]) -> None:
+    def _close_files(self, files: Iterable[FileIO]) -> None:
         for wait in list(self._waits):  # the loop must forget a number before it is reused
             wait.close()
         for file in files:
@@ -118,8 +148,10 @@ class ProcessExec:
 
 def _read(file: FileIO) -> bytes | None:
     """Return the available output: None if there is none yet, and empty at its end."""
+    if file.closed:
+        return b""
     try:
-        return b"" if file.closed else file.read(CHUNK_BYTES)
+        return file.read(CHUNK_BYTES)
     except OSError as error:
         if error.errno != errno.EIO:  # EIO means that the PTY's other side has closed
             raise
@@ -128,35 +160,53 @@ def _read(file: FileIO) -> bytes | None:
 
 async def start_exec(start: Start, *, terminals: Path | None, stdin: bool) -> ProcessExec:
     """Start a command, with a TTY if `terminals` is the path of a ptmx device."""
-    with ExitStack() as ours, ExitStack() as theirs:
-        if terminals is not None:
-            master, peer = _open_terminal(terminals, ours, theirs)
-            outputs, descriptors = {"stdout": master}, (peer, peer, peer)
-            source: FileIO | None = master
+    with ExitStack() as session_files, ExitStack() as command_files:
+        if terminals is None:
+            stdio = _open_pipes(session_files, command_files, has_stdin=stdin)
         else:
-            (out, its_out), (err, its_err) = _pipe(ours, theirs), _pipe(ours, theirs)
-            its_in, source = (
-                _pipe(theirs, ours) if stdin else (theirs.enter_context(FileIO(os.devnull)), None)
-            )
-            outputs = {"stdout": out, "stderr": err}
-            descriptors = its_in.fileno(), its_out.fileno(), its_err.fileno()
-        shim = await start(descriptors=descriptors)
-        ours.pop_all()
-    return ProcessExec(shim, outputs, source, is_terminal=terminals is not None)
+            stdio = _open_terminal(session_files, command_files, device=terminals)
+        shim = await start(descriptors=stdio.command_ends)
+        # The session's ends stay open. The shim has its own copies of the command's ends.
+        session_files.pop_all()
+    return ProcessExec(shim, stdio)
 
 
-def _pipe(reader: ExitStack, writer: ExitStack) -> tuple[FileIO, FileIO]:
-    """Return the two ends of a new pipe, each of which its stack closes."""
-    source, sink = os.pipe()
-    return reader.enter_context(FileIO(source, "r")), writer.enter_context(FileIO(sink, "w"))
+def _open_pipes(session_files: ExitStack, command_files: ExitStack, *, has_stdin: bool) -> _Stdio:
+    stdout_reader, stdout_writer = _open_pipe(read_by=session_files, written_by=command_files)
+    stderr_reader, stderr_writer = _open_pipe(read_by=session_files, written_by=command_files)
+    if has_stdin:
+        stdin_reader, stdin_writer = _open_pipe(read_by=command_files, written_by=session_files)
+    else:
+        stdin_reader = command_files.enter_context(FileIO(os.devnull))
+        stdin_writer = None
+    return _Stdio(
+        command_ends=(stdin_reader.fileno(), stdout_writer.fileno(), stderr_writer.fileno()),
+        outputs={"stdout": stdout_reader, "stderr": stderr_reader},
+        stdin=stdin_writer,
+        is_terminal=False,
+    )
 
 
-def _open_terminal(terminals: Path, ours: ExitStack, theirs: ExitStack) -> tuple[FileIO, int]:
-    """Open a new PTY and return (master, peer).
+def _open_pipe(*, read_by: ExitStack, written_by: ExitStack) -> tuple[FileIO, FileIO]:
+    """Return the reader and the writer of a new pipe. Each stack closes its own end."""
+    read_descriptor, write_descriptor = os.pipe()
+    reader = read_by.enter_context(FileIO(read_descriptor, "r"))
+    writer = written_by.enter_context(FileIO(write_descriptor, "w"))
+    return reader, writer
 
-    `openpty` would allocate one on the host, whose name the container could not resolve.
+
+def _open_terminal(session_files: ExitStack, command_files: ExitStack, *, device: Path) -> _Stdio:
+    """Open a new PTY through the container's ptmx device.
+
+    `openpty` would allocate a PTY on the host, whose name the container could not resolve.
     """
-    master = ours.enter_context(FileIO(os.open(terminals, os.O_RDWR | os.O_NOCTTY), "r+"))
-    peer = open_peer(master.fileno())
-    theirs.callback(os.close, peer)
-    return master, peer
+    master_descriptor = os.open(device, os.O_RDWR | os.O_NOCTTY)
+    master = session_files.enter_context(FileIO(master_descriptor, "r+"))
+    peer = open_peer(master_descriptor)
+    command_files.callback(os.close, peer)
+    return _Stdio(
+        command_ends=(peer, peer, peer),
+        outputs={"stdout": master},
+        stdin=master,
+        is_terminal=True,
+    )

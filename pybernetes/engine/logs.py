@@ -6,6 +6,7 @@ so it misses nothing when they are rotated.
 
 import asyncio
 import os
+import sys
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -55,15 +56,15 @@ class LogReader:
 
     def __init__(self, path: Path, tail: int | None = None) -> None:
         self._path = path
-        self._partial = b""  # an incomplete last line
-        self._files = self._open()
+        self._unfinished_entry = b""
+        self._files = self._open_files()
         """The file being read, followed by the newer ones."""
         self.present_bytes = 0
         """The number of bytes that were available when the reader was created."""
         for file in reversed(self._files):
             end = os.fstat(file.fileno()).st_size
             if tail is not None:
-                tail -= _skip_all_but(tail, file, end)
+                tail -= _seek_to_tail(file, lines=tail, end=end)
             self.present_bytes += end - file.tell()
 
     def close(self) -> None:
@@ -72,25 +73,37 @@ class LogReader:
 
     def read(self, bytes_max: int | None = None) -> Iterator[LogLine]:
         """Yield the available lines; `bytes_max` bounds the read if the writer never pauses."""
-        while data := self._read(CHUNK_BYTES if bytes_max is None else min(CHUNK_BYTES, bytes_max)):
-            if bytes_max is not None:
-                bytes_max -= len(data)
-            *complete, self._partial = (self._partial + data).split(b"\n")
-            yield from filter(None, map(_parse, complete))
+        bytes_left = sys.maxsize if bytes_max is None else bytes_max
+        while bytes_left:
+            chunk = self._read_chunk(min(CHUNK_BYTES, bytes_left))
+            if not chunk:
+                return
+            bytes_left -= len(chunk)
+            entries = (self._unfinished_entry + chunk).split(b"\n")
+            self._unfinished_entry = entries.pop()
+            for entry in entries:
+                line = _parse_entry(entry)
+                if line is not None:
+                    yield line
 
-    def _read(self, size: int) -> bytes:
+    def _read_chunk(self, size: int) -> bytes:
         """Read the next bytes, moving on to newer files; empty at the end of the log."""
-        if not self._files:
-            self._files = self._open()
+        if not self._files:  # the shim may have created the log by now
+            self._files = self._open_files()
         while self._files:
-            # A rotated file is complete, so check for rotation before reading.
-            is_last = len(self._files) == 1 and not self._was_rotated(self._files[0])
-            data = self._files[0].read(size)
-            if data or is_last or not size:
-                return data
-            with self._files.pop(0) as done:
-                self._files = self._files or self._open(after=done)
+            file = self._files[0]
+            # Check before reading: the shim may append and then rotate right after an empty read.
+            is_complete = len(self._files) > 1 or self._was_rotated(file)
+            chunk = file.read(size)
+            if chunk or not is_complete:
+                return chunk
+            self._move_to_next_file()
         return b""
+
+    def _move_to_next_file(self) -> None:
+        with self._files.pop(0) as finished_file:
+            if not self._files:
+                self._files = self._open_files(after=finished_file)
 
     def _was_rotated(self, file: BinaryIO) -> bool:
         try:
@@ -98,7 +111,7 @@ class LogReader:
         except FileNotFoundError:  # rotated, but the new file does not exist yet
             return False
 
-    def _open(self, after: BinaryIO | None = None) -> list[BinaryIO]:
+    def _open_files(self, after: BinaryIO | None = None) -> list[BinaryIO]:
         """Open the log's files, oldest first; with `after`, only the newer ones."""
         files: list[BinaryIO] = []
         # Newest first, so that a concurrent rotation yields a duplicate instead of a gap.
@@ -107,10 +120,10 @@ class LogReader:
                 file = path.open("rb")
             except FileNotFoundError:
                 continue
-            if after is not None and os.path.sameopenfile(file.fileno(), after.fileno()):
+            if after is not None and _is_same_file(file, after):
                 file.close()
                 break
-            if any(os.path.sameopenfile(file.fileno(), each.fileno()) for each in files):
+            if any(_is_same_file(file, newer_file) for newer_file in files):
                 file.close()
             else:
                 files.append(file)
@@ -118,35 +131,47 @@ class LogReader:
 
     def _paths(self) -> list[Path]:
         """Return the candidate paths of the log's files, newest first."""
-        names = names_in(self._path.parent)
-        numbers = [each.removeprefix("log.") for each in names if each.startswith("log.")]
-        oldest = max(map(int, filter(str.isdigit, numbers)), default=0)
-        return [self._path, *(self._path.with_name(f"log.{n}") for n in range(1, oldest + 2))]
+        oldest_age = 0
+        for name in names_in(self._path.parent):
+            stem, _, suffix = name.partition(".")
+            if stem == "log" and suffix.isdigit():
+                oldest_age = max(oldest_age, int(suffix))
+        oldest_age += 1  # the shim may rotate once more before the files are opened
+        rotated_paths = [self._path.with_name(f"log.{age}") for age in range(1, oldest_age + 1)]
+        return [self._path, *rotated_paths]
 
 
-def _skip_all_but(lines: int, file: BinaryIO, position: int) -> int:
-    """Seek to the start of the last `lines` lines before `position`; return the count found."""
-    ends_left = lines + 1
-    while position > 0:
-        size = min(CHUNK_BYTES, position)
-        position = file.seek(position - size)
-        data = file.read(size)
-        ends = data.count(b"\n")
-        if ends >= ends_left:
-            offset = size
-            for _ in range(ends_left):
-                offset = data.rindex(b"\n", 0, offset)
-            file.seek(position + offset + 1)
+def _is_same_file(file: BinaryIO, other: BinaryIO) -> bool:
+    return os.path.sameopenfile(file.fileno(), other.fileno())
+
+
+def _seek_to_tail(file: BinaryIO, *, lines: int, end: int) -> int:
+    """Seek to the start of the last `lines` lines before `end`; return how many there are."""
+    newlines_wanted = lines + 1  # the tail starts after the newline of the line before it
+    newlines_seen = 0
+    chunk_end = end
+    while chunk_end > 0:
+        chunk_start = max(0, chunk_end - CHUNK_BYTES)
+        file.seek(chunk_start)
+        chunk = file.read(chunk_end - chunk_start)
+        newlines_in_chunk = chunk.count(b"\n")
+        newlines_missing = newlines_wanted - newlines_seen
+        if newlines_in_chunk >= newlines_missing:
+            before_newline = chunk.rsplit(b"\n", newlines_missing)[0]
+            file.seek(chunk_start + len(before_newline) + 1)
             return lines
-        ends_left -= ends
+        newlines_seen += newlines_in_chunk
+        chunk_end = chunk_start
     file.seek(0)
-    return lines + 1 - ends_left
+    return newlines_seen
 
 
-def _parse(line: bytes) -> LogLine | None:
-    """Parse a line; None if a power loss or a full disk has torn it."""
+def _parse_entry(entry: bytes) -> LogLine | None:
+    """Parse `TIMESTAMP STREAM TAG TEXT`; None if a power loss or a full disk has torn the entry."""
     try:
-        time, stream, tag, text = line.split(b" ", 3)
-        return LogLine(time.decode(), stream.decode(), text + (b"\n" if tag == b"F" else b""))
+        time, stream, tag, text = entry.split(b" ", 3)
+        if tag == b"F":  # a full line
+            text += b"\n"
+        return LogLine(time=time.decode(), stream=stream.decode(), text=text)
     except ValueError:
         return None

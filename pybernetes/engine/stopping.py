@@ -8,6 +8,7 @@ from contextlib import suppress
 from pybernetes.linux.pids import gone, read_proc_file
 
 from .container import Container
+from .spec import Started
 
 
 def number_of(name: str) -> int:
@@ -17,7 +18,10 @@ def number_of(name: str) -> int:
     """
     if name.isdigit():
         return int(name)
-    base, _, offset = (name or "SIGTERM").upper().removeprefix("SIG").partition("+")
+    if not name:
+        return signal.SIGTERM
+    short_name = name.upper().removeprefix("SIG")
+    base, _, offset = short_name.partition("+")
     try:
         return signal.Signals[f"SIG{base}"] + int(offset or 0)
     except KeyError as error:
@@ -26,20 +30,21 @@ def number_of(name: str) -> int:
 
 async def stop(container: Container, grace_s: float) -> None:
     """Stop a container if it is running, and wait until it has exited."""
-    if (state := container.running()) is None:
+    state = container.running()
+    if state is None:
         return
     spec = container.spec()
-    steps = ((number_of(spec.stop_signal), grace_s), (signal.SIGKILL, None))
-    for number, wait_s in steps:
-        if wait_s == 0:
-            continue
-        try:
-            _signal(state.pid, number, whole_group=not spec.mode.has_namespaces)
-        except PermissionError:  # it is in the user namespace of a process that has died
-            _signal(state.shim, signal.SIGKILL, whole_group=False)
+    stop_signal = number_of(spec.stop_signal)
+    # Without a PID namespace, the other processes do not die with the first one.
+    whole_group = not spec.mode.has_namespaces
+    if grace_s != 0:
+        _signal_container(state, stop_signal, whole_group=whole_group)
         with suppress(TimeoutError):
-            async with asyncio.timeout(wait_s):
-                return await gone(state.shim)
+            async with asyncio.timeout(grace_s):
+                await gone(state.shim)
+                return
+    _signal_container(state, signal.SIGKILL, whole_group=whole_group)
+    await gone(state.shim)
 
 
 def ignores_stop_signal(container: Container) -> bool:
@@ -47,19 +52,58 @@ def ignores_stop_signal(container: Container) -> bool:
 
     The first process of a PID namespace gets only the signals that it catches, blocks or waits for.
     """
-    pid = state.pid if (state := container.started()) else 0
-    lines = (read_proc_file(pid, "status") or "").splitlines()
-    status = {name: rest.split() for name, _, rest in (each.partition(":") for each in lines)}
-    if status.get("NSpid", [""])[-1] != "1" or status["Threads"] != ["1"]:
+    state = container.started()
+    if state is None:
         return False
-    handled = int(status["SigCgt"][0], 16) | int(status["SigBlk"][0], 16)
-    if handled >> (number_of(container.spec().stop_signal) - 1) & 1:
+    status = _read_status(state.pid)
+    if "NSpid" not in status:  # the process has exited, or the kernel does not say
         return False
-    waits_in = read_proc_file(pid, "wchan") or "0"
-    return waits_in != "0" and "sig" not in waits_in  # such as tini, in sigtimedwait
+    innermost_pid = status["NSpid"].split()[-1]
+    if innermost_pid != "1":
+        return False
+    if status["Threads"] != "1":  # another thread may wait for the signal
+        return False
+    if _catches_or_blocks(status, number_of(container.spec().stop_signal)):
+        return False
+    return not _may_wait_for_signals(state.pid)
 
 
-def _signal(pid: int, number: int, *, whole_group: bool) -> None:
-    """Send a signal, ignoring a process that has already exited."""
-    with suppress(ProcessLookupError):
-        os.kill(-pid if whole_group and os.getpgid(pid) == pid else pid, number)
+def _read_status(pid: int) -> dict[str, str]:
+    """Return the fields of /proc/PID/status; none if the process has exited."""
+    text = read_proc_file(pid, "status") or ""
+    fields = {}
+    for line in text.splitlines():
+        name, _, value = line.partition(":")
+        fields[name] = value.strip()
+    return fields
+
+
+def _catches_or_blocks(status: dict[str, str], signal_number: int) -> bool:
+    caught_mask = int(status["SigCgt"], 16)
+    blocked_mask = int(status["SigBlk"], 16)
+    signal_bit = 1 << (signal_number - 1)
+    return bool((caught_mask | blocked_mask) & signal_bit)
+
+
+def _may_wait_for_signals(pid: int) -> bool:
+    """Return whether a process may be in a call such as sigtimedwait, as tini is."""
+    kernel_function = read_proc_file(pid, "wchan")
+    if not kernel_function or kernel_function == "0":  # the process runs, or the name is hidden
+        return True
+    return "sig" in kernel_function
+
+
+def _signal_container(state: Started, signal_number: int, *, whole_group: bool) -> None:
+    try:
+        _send_signal(state.pid, signal_number, whole_group=whole_group)
+    except PermissionError:
+        # The container is in the user namespace of a process that has died. It dies with its shim.
+        _send_signal(state.shim, signal.SIGKILL, whole_group=False)
+
+
+def _send_signal(pid: int, signal_number: int, *, whole_group: bool) -> None:
+    with suppress(ProcessLookupError):  # the process has already exited
+        if whole_group and os.getpgid(pid) == pid:
+            os.killpg(pid, signal_number)
+        else:
+            os.kill(pid, signal_number)

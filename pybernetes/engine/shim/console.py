@@ -1,82 +1,115 @@
 """Copies a container's output to its log and to attached clients, and their input to its stdin.
 
-Attached clients exchange frames over a Unix socket: kind (one byte), length (four bytes,
-big-endian), content. The kinds are listed below.
+One poll loop serves all descriptors, in three phases:
+
+1. The container's first process runs.
+2. That process has exited. The others are killed, and their output is read to its end.
+3. The clients get the output that is still buffered, and are disconnected.
+
+Backpressure bounds the buffers. The container's output is not read while a client lags, and the
+clients are not read while the container's stdin is full.
+
+With a TTY, one descriptor, the PTY master, is both the only output and the stdin.
 """
 
 import os
 import select
 import socket
-import struct
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from typing import NamedTuple
 
 from ..spec import Spec
+from .attach_protocol import (
+    HEADER,
+    PAYLOAD_BYTES_MAX,
+    SOCKET_NAME,
+    TERMINAL_SIZE,
+    WITH_STDIN,
+    FrameKind,
+    encode_frame,
+)
 from .descriptors import Streams, is_readable
 from .log import Log
 from .terminal import resize
 
-STDIN, STDOUT, STDERR, RESIZE, HELLO, CLOSE = 0, 1, 2, 4, 5, 255
-"""HELLO: b"1" if the client will send stdin, b"0" otherwise.
-
-CLOSE: end of input, which detaches the client unless it closes the container's stdin. RESIZE: rows
-and columns, two bytes each.
-"""
-HEAD = struct.Struct(">BI")
-SIZE = struct.Struct(">HH")
-READ_BYTES = 65536
+READ_BYTES = 64 << 10
 BACKLOG_BYTES_MAX = 256 << 10
-"""Output buffered per client before backpressure blocks the container."""
+"""A client with more unsent output than this lags, which blocks the container's writes."""
 STALL_TIMEOUT_S = 30.0
 """A client that reads nothing for this long is dropped, which unblocks the container."""
-BACKLOG_POLL_MS, EXIT_POLL_MS = 1000, 100
-"""Poll timeouts while a client lags, and while a container's remaining processes exit."""
+BACKLOG_POLL_MS = 1000
+"""The poll timeout while a client lags."""
+EXIT_POLL_MS = 100
+"""The poll timeout while the container's remaining processes exit."""
 CLIENTS_MAX = 64
-FRAME_BYTES_MAX = 1 << 20
 
 
 class Client:
-    """An attached client."""
+    """The connection and the buffers of an attached client."""
 
     def __init__(self, connection: socket.socket) -> None:
         connection.setblocking(False)
         self.connection = connection
-        self.received = b""
         self.pending_output = b""
-        self.last_sent_s = time.monotonic()
         self.sends_input = False
+        self._unparsed = b""
+        self._last_sent_s = time.monotonic()
 
-    def frames(self) -> Iterator[tuple[int, bytes]]:
-        """Yield the complete frames received. Raises OSError on a protocol violation."""
-        while len(self.received) >= HEAD.size:
-            kind, size = HEAD.unpack_from(self.received)
-            if size > FRAME_BYTES_MAX:
+    @property
+    def is_lagging(self) -> bool:
+        return len(self.pending_output) > BACKLOG_BYTES_MAX
+
+    @property
+    def is_stalled(self) -> bool:
+        return self.is_lagging and time.monotonic() - self._last_sent_s > STALL_TIMEOUT_S
+
+    def receive_frames(self) -> Iterator[tuple[int, bytes]]:
+        """Read once, and yield the kind and payload of each complete frame.
+
+        Raises OSError if the client has disconnected or violates the protocol.
+        """
+        data = self.connection.recv(READ_BYTES)
+        if not data:
+            raise ConnectionError("the client has disconnected")
+        self._unparsed += data
+        while len(self._unparsed) >= HEADER.size:
+            kind, payload_bytes = HEADER.unpack_from(self._unparsed)
+            if payload_bytes > PAYLOAD_BYTES_MAX:
                 raise OSError("frame too big")
-            if len(self.received) < HEAD.size + size:
+            frame_end = HEADER.size + payload_bytes
+            if len(self._unparsed) < frame_end:
                 return
-            content = self.received[HEAD.size : HEAD.size + size]
-            self.received = self.received[HEAD.size + size :]
-            yield kind, content
+            payload = self._unparsed[HEADER.size : frame_end]
+            self._unparsed = self._unparsed[frame_end:]
+            yield kind, payload
 
-    def send_frame(self, kind: int, data: bytes) -> None:
-        """Queue a frame and send as much as possible without blocking."""
-        self.pending_output += HEAD.pack(kind, len(data)) + data
+    def send_frame(self, kind: FrameKind, payload: bytes) -> None:
+        """Buffer a frame, and flush."""
+        self.pending_output += encode_frame(kind, payload)
         self.flush()
 
     def flush(self) -> None:
-        """Send buffered data. Raises OSError if the client has disconnected."""
+        """Send buffered output without blocking. Raises OSError if the client has disconnected."""
         try:
-            sent = self.connection.send(self.pending_output)
+            sent_bytes = self.connection.send(self.pending_output)
         except BlockingIOError:
             return
-        if sent:
-            self.last_sent_s = time.monotonic()
-            self.pending_output = self.pending_output[sent:]
+        if sent_bytes:
+            self._last_sent_s = time.monotonic()
+            self.pending_output = self.pending_output[sent_bytes:]
+
+    def flush_and_close(self) -> None:
+        """Wait until the buffered output is sent, and disconnect."""
+        self.connection.settimeout(STALL_TIMEOUT_S)
+        with suppress(OSError):  # the client has disconnected or stalled
+            self.connection.sendall(self.pending_output)
+        self.connection.close()
 
 
 class Console:
-    """The container's streams: `outputs` by descriptor, `stdin` or None, `listener` for clients."""
+    """The shim's side of a container's standard streams."""
 
     def __init__(
         self,
@@ -87,15 +120,17 @@ class Console:
         spec: Spec,
         terminal: int | None,
     ) -> None:
-        self.log = log
-        self.outputs = outputs
-        self.stdin = stdin
-        self.listener = listener
-        self.terminal = terminal
-        self.stdin_once = spec.stdin_once
-        self.clients: dict[int, Client] = {}
-        self.pending_input = b""
-        self.is_closing = False
+        """`outputs` maps descriptors to stream names. `terminal` is the PTY master, if any."""
+        self._log = log
+        self._outputs = outputs
+        self._stdin = stdin
+        self._listener = listener
+        self._terminal = terminal
+        # A PTY master cannot be closed for input alone.
+        self._is_stdin_once = spec.stdin_once and terminal is None
+        self._clients: dict[int, Client] = {}
+        self._pending_input = b""
+        self._has_input_ended = False
         if stdin is not None:
             os.set_blocking(stdin, False)
         listener.setblocking(False)
@@ -103,69 +138,73 @@ class Console:
     def run(self, exit_fd: int, kill_remaining: Callable[[], None]) -> None:
         """Copy until all output streams are closed and flushed to the clients.
 
-        `exit_fd` becomes readable when the container's first process exits; the others are then
-        killed.
+        `exit_fd` becomes readable when the container's first process exits.
         """
-        while self.outputs and not self.poll_once(exit_fd):
-            pass
-        while self.outputs:
-            kill_remaining()
-            self.poll_once(None)
-            if self.terminal in self.outputs and not is_readable(self.terminal):
-                self.end_output(self.terminal)  # gVisor does not report a PTY's end
-        self.listener.close()
-        for client in list(self.clients.values()):
-            client.connection.settimeout(STALL_TIMEOUT_S)
-            with suppress(OSError):
-                client.connection.sendall(client.pending_output)
-            client.connection.close()
+        self._copy_until_exit(exit_fd)
+        self._copy_remaining_output(kill_remaining)
+        self._listener.close()
+        for client in self._clients.values():
+            client.flush_and_close()
 
-    def poll_once(self, exit_fd: int | None) -> bool:
-        """Handle one batch of events; return whether `exit_fd` is readable.
-
-        Without `exit_fd`, the poll has a timeout.
-        """
-        poll = select.poll()
-        lagging = [
-            one for one in self.clients.values() if len(one.pending_output) > BACKLOG_BYTES_MAX
-        ]
-        if exit_fd is not None:
+    def _copy_until_exit(self, exit_fd: int) -> None:
+        while self._outputs:
+            poll = self._create_poll()
             poll.register(exit_fd, select.POLLIN)
-        if not lagging:
-            for descriptor in self.outputs:
-                poll.register(descriptor, select.POLLIN)
-        if len(self.clients) < CLIENTS_MAX:
-            poll.register(self.listener, select.POLLIN)
-        for descriptor, client in self.clients.items():
-            event_mask = select.POLLOUT if client.pending_output else 0
-            if len(self.pending_input) < READ_BYTES:
-                event_mask |= select.POLLIN
-            poll.register(descriptor, event_mask)
-        if self.pending_input and self.stdin is not None and self.stdin not in self.outputs:
-            poll.register(self.stdin, select.POLLOUT)
-        elif self.pending_input and self.stdin is not None and not lagging:
-            poll.register(self.stdin, select.POLLIN | select.POLLOUT)
-        ready = poll.poll(
-            BACKLOG_POLL_MS if lagging else None if exit_fd is not None else EXIT_POLL_MS
-        )
-        for descriptor, events in ready:
-            if descriptor == self.stdin and events & (select.POLLOUT | select.POLLERR):
-                self.feed()
-            if descriptor in self.outputs:
-                if events & ~select.POLLOUT:
-                    self.forward_output(descriptor)
-            elif descriptor == self.listener.fileno():
-                self.accept()
-            elif descriptor in self.clients:
-                self.serve(descriptor, events)
-        for client in lagging:
-            if time.monotonic() - client.last_sent_s > STALL_TIMEOUT_S:
-                self.drop(client)
-        return any(descriptor == exit_fd for descriptor, _ in ready)
+            timeout_ms = BACKLOG_POLL_MS if self._has_lagging_client() else None
+            ready = dict(poll.poll(timeout_ms))
+            self._handle_events(ready)
+            self._drop_stalled_clients()
+            if exit_fd in ready:
+                return
 
-    def forward_output(self, descriptor: int) -> None:
-        """Forward container output to the log and the clients."""
-        stream = self.outputs[descriptor]
+    def _copy_remaining_output(self, kill_remaining: Callable[[], None]) -> None:
+        while self._outputs:
+            kill_remaining()
+            timeout_ms = BACKLOG_POLL_MS if self._has_lagging_client() else EXIT_POLL_MS
+            ready = dict(self._create_poll().poll(timeout_ms))
+            self._handle_events(ready)
+            self._drop_stalled_clients()
+            if self._terminal in self._outputs and not is_readable(self._terminal):
+                self._close_output(self._terminal)  # gVisor does not report a PTY's end
+
+    def _create_poll(self) -> "select.poll":
+        """Return a poll for the events that the buffers have room or data for."""
+        poll = select.poll()
+        reads_output = not self._has_lagging_client()
+        if reads_output:
+            for descriptor in self._outputs:
+                poll.register(descriptor, select.POLLIN)
+        if len(self._clients) < CLIENTS_MAX:
+            poll.register(self._listener, select.POLLIN)
+        for descriptor, client in self._clients.items():
+            events = 0
+            if client.pending_output:
+                events |= select.POLLOUT
+            if len(self._pending_input) < READ_BYTES:
+                events |= select.POLLIN
+            poll.register(descriptor, events)
+        if self._pending_input and self._stdin is not None:
+            if self._stdin != self._terminal:
+                poll.register(self._stdin, select.POLLOUT)
+            elif reads_output:
+                poll.modify(self._stdin, select.POLLIN | select.POLLOUT)
+        return poll
+
+    def _handle_events(self, ready: dict[int, int]) -> None:
+        for descriptor, events in ready.items():
+            if descriptor == self._stdin and events & (select.POLLOUT | select.POLLERR):
+                self._flush_input()
+            if descriptor in self._outputs:
+                if events != select.POLLOUT:  # a PTY master may be ready for input only
+                    self._forward_output(descriptor)
+            elif descriptor == self._listener.fileno():
+                self._accept_client()
+            elif descriptor in self._clients:
+                self._serve_client(self._clients[descriptor], events)
+
+    # --- the container's output ---
+
+    def _forward_output(self, descriptor: int) -> None:
         try:
             data = os.read(descriptor, READ_BYTES)
         except BlockingIOError:
@@ -173,115 +212,138 @@ class Console:
         except OSError:  # a PTY reports an error when its other side has closed
             data = b""
         if not data:
-            self.end_output(descriptor)
+            self._close_output(descriptor)
             return
-        self.log.feed(stream, data)
-        for client in list(self.clients.values()):
+        stream = self._outputs[descriptor]
+        self._log.feed(stream, data)
+        kind = FrameKind.STDOUT if stream == "stdout" else FrameKind.STDERR
+        for client in list(self._clients.values()):
             try:
-                client.send_frame(STDOUT if stream == "stdout" else STDERR, data)
+                client.send_frame(kind, data)
             except OSError:
-                self.drop(client)
+                self._drop_client(client)
 
-    def end_output(self, descriptor: int) -> None:
-        """Close an output stream, and log its unfinished line."""
-        self.log.end(self.outputs.pop(descriptor))
-        if descriptor == self.stdin:
-            self.stdin = None
+    def _close_output(self, descriptor: int) -> None:
+        stream = self._outputs.pop(descriptor)
+        self._log.end(stream)
+        if descriptor == self._stdin:
+            self._stdin = None
         os.close(descriptor)
 
-    def accept(self) -> None:
-        """Accept a new client."""
-        try:
-            connection, _ = self.listener.accept()
-        except OSError:
-            return
-        self.clients[connection.fileno()] = Client(connection)
+    # --- the clients ---
 
-    def serve(self, descriptor: int, events: int) -> None:
-        """Read a client's frames, and flush its buffered output."""
-        client = self.clients[descriptor]
+    def _accept_client(self) -> None:
+        try:
+            connection, _ = self._listener.accept()
+        except OSError:  # a failed attach must not end the container
+            return
+        self._clients[connection.fileno()] = Client(connection)
+
+    def _serve_client(self, client: Client, events: int) -> None:
         try:
             if events & select.POLLOUT:
                 client.flush()
             if events & (select.POLLIN | select.POLLHUP | select.POLLERR):
-                data = client.connection.recv(READ_BYTES)
-                if not data:
-                    self.drop(client)
-                    return
-                client.received += data
-                for kind, content in client.frames():
-                    self.handle_frame(client, kind, content)
+                for kind, payload in client.receive_frames():
+                    self._handle_frame(client, kind, payload)
         except BlockingIOError:
             return
         except OSError:
-            self.drop(client)
+            self._drop_client(client)
 
-    def handle_frame(self, client: Client, kind: int, content: bytes) -> None:
-        """Handle one frame."""
-        if kind == HELLO:
-            client.sends_input = content == b"1"
-        elif kind == STDIN and client.sends_input and not self.is_closing:
-            self.pending_input += content
-            self.feed()
-        elif kind == CLOSE and client.sends_input and self.stdin is not None:
-            if self.stdin_once and self.terminal is None:
-                self.finish_input(client)  # stays attached to receive further output
-            else:
-                client.connection.shutdown(socket.SHUT_RD)  # dropped at the next read
-        elif kind == RESIZE and self.terminal in self.outputs and len(content) == SIZE.size:
-            resize(self.terminal, *SIZE.unpack(content))
+    def _handle_frame(self, client: Client, kind: int, payload: bytes) -> None:
+        match kind:
+            case FrameKind.HELLO:
+                client.sends_input = payload == WITH_STDIN
+            case FrameKind.STDIN if client.sends_input and not self._has_input_ended:
+                self._pending_input += payload
+                self._flush_input()
+            case FrameKind.CLOSE if client.sends_input and self._stdin is not None:
+                if self._is_stdin_once:
+                    self._end_input_of(client)  # the client stays for the remaining output
+                else:
+                    client.connection.shutdown(socket.SHUT_RD)  # the next read drops the client
+            case FrameKind.RESIZE if len(payload) == TERMINAL_SIZE.size:
+                rows, columns = TERMINAL_SIZE.unpack(payload)
+                if self._terminal in self._outputs:
+                    resize(self._terminal, rows=rows, columns=columns)
 
-    def drop(self, client: Client) -> None:
-        """Remove a disconnected client."""
-        self.clients.pop(client.connection.fileno(), None)
+    def _has_lagging_client(self) -> bool:
+        return any(client.is_lagging for client in self._clients.values())
+
+    def _drop_stalled_clients(self) -> None:
+        for client in list(self._clients.values()):
+            if client.is_stalled:
+                self._drop_client(client)
+
+    def _drop_client(self, client: Client) -> None:
+        del self._clients[client.connection.fileno()]
         client.connection.close()
-        self.finish_input(client)
+        self._end_input_of(client)
 
-    def finish_input(self, client: Client) -> None:
-        """With `stdinOnce`, close the container's stdin when its first writer detaches."""
-        if client.sends_input and self.stdin_once and not self.is_closing:
-            self.is_closing = self.terminal is None
-            self.feed()
+    # --- the container's stdin ---
+
+    def _end_input_of(self, client: Client) -> None:
+        """Accept no more input from a client. With `stdinOnce`, the container then gets EOF."""
+        if client.sends_input and self._is_stdin_once:
+            self._has_input_ended = True
+            self._flush_input()
         client.sends_input = False
 
-    def feed(self) -> None:
-        """Write buffered input to the container's stdin without blocking."""
-        while self.pending_input and self.stdin is not None:
-            try:
-                written = os.write(self.stdin, self.pending_input)
-            except BlockingIOError:
-                return
-            except OSError:  # the container has closed its stdin
-                self.pending_input = b""
-                break
-            self.pending_input = self.pending_input[written:]
-        if self.stdin is None:
-            self.pending_input = b""
-        elif self.is_closing and self.stdin not in self.outputs:
-            os.close(self.stdin)
-            self.stdin = None
+    def _flush_input(self) -> None:
+        """Write buffered input without blocking, and close stdin after the last of it."""
+        if self._stdin is None:
+            self._pending_input = b""
+            return
+        try:
+            while self._pending_input:
+                written_bytes = os.write(self._stdin, self._pending_input)
+                self._pending_input = self._pending_input[written_bytes:]
+        except BlockingIOError:
+            return
+        except OSError:  # the container has closed its stdin
+            self._pending_input = b""
+        if self._has_input_ended:
+            os.close(self._stdin)
+            self._stdin = None
 
 
 def listen(directory: str) -> socket.socket:
-    """Listen on `attach` in a directory whose path may be too long for a socket address."""
+    """Create the socket that clients attach to."""
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    os.chdir(directory)
-    listener.bind("attach")
+    os.chdir(directory)  # the whole path may be too long for a socket address
+    listener.bind(SOCKET_NAME)
     os.chdir("/")
     listener.listen(CLIENTS_MAX)
     return listener
 
 
-def streams(spec: Spec) -> tuple[Streams | None, dict[int, str], int | None]:
-    """Return the container's stdio, the shim's output ends by stream, and its stdin end.
+class Pipes(NamedTuple):
+    """Both ends of a container's standard streams."""
 
-    A container with a TTY creates it later, in its own /dev, so that its name resolves.
+    container_ends: Streams | None
+    outputs: dict[int, str]
+    """The descriptors that the shim reads, with their stream names."""
+    stdin: int | None
+    """The descriptor that the shim writes, if the container takes input."""
+
+
+def streams(spec: Spec) -> Pipes:
+    """Create the pipes of a container.
+
+    A container with a TTY gets none. It creates its PTY in its own /dev, where the name resolves.
     """
     if spec.tty:
-        return None, {}, None
-    out, err = os.pipe(), os.pipe()
+        return Pipes(container_ends=None, outputs={}, stdin=None)
+    stdout_reader, stdout_writer = os.pipe()
+    stderr_reader, stderr_writer = os.pipe()
     if spec.stdin:
-        source, sink = os.pipe()
+        stdin_reader, stdin_writer = os.pipe()
     else:
-        source, sink = os.open("/dev/null", os.O_RDONLY), None
-    return (source, out[1], err[1]), {out[0]: "stdout", err[0]: "stderr"}, sink
+        stdin_reader = os.open(os.devnull, os.O_RDONLY)
+        stdin_writer = None
+    return Pipes(
+        container_ends=(stdin_reader, stdout_writer, stderr_writer),
+        outputs={stdout_reader: "stdout", stderr_reader: "stderr"},
+        stdin=stdin_writer,
+    )

@@ -15,8 +15,14 @@ def receive(connection: socket.socket, size: int, descriptors_max: int) -> tuple
     `socket.recv_fds` is not used because it ignores its flags.
     """
     ancillary_size = socket.CMSG_SPACE(descriptors_max * DESCRIPTOR.size)
-    data, ancillary, _, _ = connection.recvmsg(size, ancillary_size, socket.MSG_CMSG_CLOEXEC)
-    return data, [fd for _, _, each in ancillary for (fd,) in DESCRIPTOR.iter_unpack(each)]
+    data, ancillary, _flags, _address = connection.recvmsg(
+        size, ancillary_size, socket.MSG_CMSG_CLOEXEC
+    )
+    descriptors = []
+    for _level, _type, packed_descriptors in ancillary:
+        for (descriptor,) in DESCRIPTOR.iter_unpack(packed_descriptors):
+            descriptors.append(descriptor)
+    return data, descriptors
 
 
 def is_readable(descriptor: int) -> bool:
