@@ -1,10 +1,12 @@
 """The real ports of a cluster that got no pod network, and whose addresses are the host's.
 
-If its user may not bind ports below 1024, such a port of a pod or a Service is really that port
-plus 64000. A TCP port on which the host listens for all addresses cannot be bound either. It is
-diverted to a free one, for the whole cluster and until it stops.
+The *nominal* port of a pod or a Service, which its manifest names, can move in two steps:
 
-Containers are moved there by their tracer, and the services by the sockets of this module.
+1. If the cluster's user may not bind ports below 1024, such a port is *raised* by 64000.
+2. A TCP port on which the host listens for all addresses cannot be bound either. It is *diverted*
+   to a spare port, for the whole cluster and until the cluster stops.
+
+The tracer translates for containers, and `Socket` for the cluster's own services.
 """
 
 import errno
@@ -16,12 +18,13 @@ from typing import Any, NamedTuple
 MARKER = "network.high-ports"
 """The file in the run directory that moves the low ports, so that all processes agree."""
 DIVERTED = "network.diverted-ports"
-"""The directory there with a symlink from each diverted port to its real one, and one back."""
-DNS_PORT, UNPRIVILEGED_PORT_START = 53, 1024
+"""The directory there with two symlinks per diverted port: PORT to SPARE, for-SPARE to PORT."""
+DNS_PORT = 53
+UNPRIVILEGED_PORT_START = 1024
 OFFSET = 64_000
 """Added to privileged ports on the host: 80 becomes 64080."""
 SPARE_PORTS = range(61_000, OFFSET)
-"""Above the ephemeral ports."""
+"""The ports to divert to, which lie above the ephemeral ports."""
 UNUSED_ADDRESS = "127.0.255.254"
 
 
@@ -30,7 +33,7 @@ def is_needed() -> bool:
     return _bind_error(DNS_PORT) == errno.EACCES
 
 
-def is_clusters(host: str) -> bool:
+def is_cluster_address(host: str) -> bool:
     """Return whether an address can be a cluster's: none has addresses in 127.0.0.0/16."""
     return host.startswith("127.") and not host.startswith("127.0.")
 
@@ -41,49 +44,73 @@ class Ports(NamedTuple):
     diverted_ports: str
     """The path of DIVERTED."""
     high_ports: bool
+    """Whether privileged ports are raised."""
 
     def real(self, host: str, port: int, *, is_tcp: bool = True) -> int:
-        """Return the port at which the host has a port."""
-        if not (port and is_clusters(host)):
+        """Return the port of the host that stands for a nominal port."""
+        if not (port and is_cluster_address(host)):
             return port
-        port += OFFSET if self.high_ports and port < UNPRIVILEGED_PORT_START else 0
-        return self._linked(f"{port}") or port if is_tcp else port
+        if self.high_ports and port < UNPRIVILEGED_PORT_START:
+            port += OFFSET
+        if is_tcp and (spare_port := self._read_link(str(port))):
+            return spare_port
+        return port
 
-    def asked(self, host: str, port: int) -> int:
-        """Undo `real`."""
-        if not is_clusters(host):
+    def nominal(self, host: str, port: int) -> int:
+        """Return the nominal port for which a port of the host stands."""
+        if not is_cluster_address(host):
             return port
-        port = self._linked(f"for-{port}") or port if port in SPARE_PORTS else port
-        is_moved = self.high_ports and 0 < port - OFFSET < UNPRIVILEGED_PORT_START
-        return port - OFFSET if is_moved else port
+        if port in SPARE_PORTS:
+            port = self._read_link(f"for-{port}") or port
+        is_raised = self.high_ports and 0 < port - OFFSET < UNPRIVILEGED_PORT_START
+        return port - OFFSET if is_raised else port
 
-    def for_listener(self, host: str, port: int) -> int:
-        """Like `real` for TCP, but divert the port first if the host has taken it."""
-        real = self.real(host, port)
-        is_new = real and is_clusters(host) and real == self.real(host, port, is_tcp=False)
-        if is_new and _bind_error(real) == errno.EADDRINUSE:
-            os.makedirs(self.diverted_ports, exist_ok=True)
-            for spare in (each for each in SPARE_PORTS if not _bind_error(each)):
-                with suppress(FileExistsError):
-                    os.symlink(f"{real}", f"{self.diverted_ports}/for-{spare}")
-                if self._linked(f"for-{spare}") == real:
-                    with suppress(FileExistsError):
-                        os.symlink(f"{spare}", f"{self.diverted_ports}/{real}")
-                    return self.real(host, port)
-        return real
+    def divert_if_taken(self, host: str, port: int) -> int:
+        """Return the real port for a new TCP server, after diverting one that the host uses."""
+        if not (port and is_cluster_address(host)):
+            return port
+        undiverted_port = self.real(host, port, is_tcp=False)
+        if spare_port := self._read_link(str(undiverted_port)):
+            return spare_port
+        if _bind_error(undiverted_port) != errno.EADDRINUSE:
+            return undiverted_port
+        return self._divert(undiverted_port)
 
-    def _linked(self, name: str) -> int:
+    def _divert(self, port: int) -> int:
+        """Assign a spare port and return it; return `port` itself if none is left."""
+        os.makedirs(self.diverted_ports, exist_ok=True)
+        for spare_port in SPARE_PORTS:
+            if _bind_error(spare_port):
+                continue
+            # Other processes may be diverting too, so reserve the spare port before publishing it.
+            reserved_for = self._claim_link(f"for-{spare_port}", port)
+            if reserved_for == port:
+                return self._claim_link(str(port), spare_port)
+        return port
+
+    def _claim_link(self, name: str, port: int) -> int:
+        """Point a symlink to a port unless it exists, and return the port that it then has."""
+        with suppress(FileExistsError):
+            os.symlink(str(port), f"{self.diverted_ports}/{name}")
+        return self._read_link(name)
+
+    def _read_link(self, name: str) -> int:
+        """Return the port to which a symlink points; 0 if the symlink is missing."""
         try:
             return int(os.readlink(f"{self.diverted_ports}/{name}"))
         except FileNotFoundError:
             return 0
 
 
-def of(run: os.PathLike[str] | None) -> Ports | None:
+def of(run_directory: os.PathLike[str] | None) -> Ports | None:
     """Return the ports of the cluster with this run directory, unless it moves none."""
-    if run is None or not any(os.path.exists(os.path.join(run, x)) for x in (DIVERTED, MARKER)):
+    if run_directory is None:
         return None
-    return Ports(os.path.join(run, DIVERTED), os.path.exists(os.path.join(run, MARKER)))
+    diverted_ports = os.path.join(run_directory, DIVERTED)
+    high_ports = os.path.exists(os.path.join(run_directory, MARKER))
+    if high_ports or os.path.exists(diverted_ports):
+        return Ports(diverted_ports, high_ports)
+    return None
 
 
 class Socket(socket.socket):
@@ -94,15 +121,15 @@ class Socket(socket.socket):
         self._ports = ports
 
     def bind(self, address: Any) -> None:
-        super().bind(self._real(*address))
+        super().bind(self._real_address(*address))
 
     def connect(self, address: Any) -> None:
-        super().connect(self._real(*address))
+        super().connect(self._real_address(*address))
 
     def connect_ex(self, address: Any) -> int:
-        return super().connect_ex(self._real(*address))
+        return super().connect_ex(self._real_address(*address))
 
-    def _real(self, host: str, port: int) -> tuple[str, int]:
+    def _real_address(self, host: str, port: int) -> tuple[str, int]:
         return host, self._ports.real(host, port, is_tcp=self.type == socket.SOCK_STREAM)
 
 

@@ -150,7 +150,7 @@ class HighPorts(Network):
     def places(self, front: Front) -> list[Place]:
         address, port, protocol = front
         if protocol == TCP and IPv4Address(address) in self._services:  # a NodePort must not move
-            return [Place(address, self._ports.for_listener(address, port))]
+            return [Place(address, self._ports.divert_if_taken(address, port))]
         return [Place(address, self._ports.real(address, port, is_tcp=protocol == TCP))]
 
 

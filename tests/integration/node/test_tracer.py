@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.images.store import Store
-from pybernetes.engine.shim.traced import kernel
+from pybernetes.engine.shim.traced import processors
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from tests.support.gvisor import AS_NOBODY
 from tests.support.image_layers import Entry, folder, image, layer, link
@@ -173,10 +173,12 @@ def test_without_a_chroot_a_layer_cannot_escape_its_directory(public_path: Path)
 
 @pytest.mark.quick
 @pytest.mark.needs("libseccomp")
-@pytest.mark.parametrize("processor", kernel.PROCESSORS.values(), ids=list(kernel.PROCESSORS))
-def test_the_numbers_of_the_calls_are_libseccomps(processor: kernel.Processor) -> None:
+@pytest.mark.parametrize(
+    "processor", processors.PROCESSORS.values(), ids=list(processors.PROCESSORS)
+)
+def test_the_numbers_of_the_calls_are_libseccomps(processor: processors.Processor) -> None:
     resolve = ctypes.CDLL("libseccomp.so.2").seccomp_syscall_resolve_name_arch
-    names = kernel.PROCESSORS["x86_64"].numbers.keys() - {"fchmodat2"}  # newer than some
+    names = processors.PROCESSORS["x86_64"].numbers.keys() - {"fchmodat2"}  # newer than some
     known = {name: resolve(ctypes.c_uint32(processor.audit_id), name.encode()) for name in names}
     assert {name: number for name, number in known.items() if number >= 0} == {
         name: number for name, number in processor.numbers.items() if name in names

@@ -5,7 +5,24 @@ A seccomp filter stops a thread at each call that names a file, a user or an add
 others run at full speed. The tracer, which is the parent of the container's first process, then
 answers the call itself, or changes its arguments and restores them when it returns.
 
-Start with `tracer.py`. The handlers are in `paths.py`, `metadata.py`, `programs.py`, `ids.py` and
-`sockets.py`. `root.py` maps the container's paths to the host's, and `files.py` and
-`credentials.py` decide who may use them. ADR 44 has the reasons.
+The mechanism, in the order in which to read it:
+
+    tracer.py        starts the tracer's process
+    call_filter.py   chooses the calls at which a thread stops
+    stops.py         handles each stop; `states.py` has its state machine
+    calls/           has a handler for each call, which returns one of `actions.py`
+    thread.py        reads and writes a stopped thread, with `ptrace.py` and `processors.py`
+
+What the tracer keeps in place of the kernel:
+
+    root.py          the mounts (`mount_points.py`), and the resolution of paths
+    layers.py        the image's files, which `shared_files.py` copies on write
+    files.py         the owners of files
+    credentials.py   the users and capabilities of threads
+    proc_files.py    the files in /proc that show all this
+
+Three rules hold throughout. Everything is imported before tracing starts. A program waits while a
+handler runs, so the code for `stat` and `open` avoids needless calls and objects. And each command
+that enters a container has a tracer of its own, perhaps of a later release, so the files in the
+scratch directory are a stored format. ADR 44 has the reasons for the design.
 """

@@ -1,7 +1,8 @@
 """A thread's users, groups and capabilities, and the kernel's rules for them.
 
 They exist only in the tracer: for the kernel, every process is the node's user.
-Source: credentials(7), capabilities(7), path_resolution(7).
+A set of capabilities is a bit mask.
+Source: credentials(7), capabilities(7), path_resolution(7); Linux, security/commoncap.c.
 """
 
 import os
@@ -10,37 +11,95 @@ import struct
 from typing import NamedTuple, Self
 
 from pybernetes.linux.capabilities import DAC_OVERRIDE, DAC_READ_SEARCH, FOWNER
-from pybernetes.linux.ownership_records import Ownership
+from pybernetes.linux.ownership_records import EXECUTE_BITS, Ownership
 
 CAPABILITY_COUNT = 41
-ALL = (1 << CAPABILITY_COUNT) - 1
-FOR_FILES = 0x1_0800_021F
-"""The capabilities that follow the file system UID."""
-NO_ROOT, NO_FIXUP, KEEP_CAPABILITIES = 1, 4, 16
-"""Secure bits."""
-FILE_CAPABILITIES = struct.Struct("<5I")
-"""Flags, the low words of the permitted and the inheritable set, and their high words."""
+ALL_CAPABILITIES = (1 << CAPABILITY_COUNT) - 1
+FILE_SYSTEM_CAPABILITIES = 0x1_0800_021F
+"""CAP_FS_SET: the capabilities that follow the file system UID, such as CHOWN and FOWNER."""
+HALF_SET_BITS = 32
+"""The kernel's structures split each set into a low and a high half."""
+
+SECBIT_NOROOT = 1
+SECBIT_NO_SETUID_FIXUP = 4
+SECBIT_KEEP_CAPS = 16
+
+VFS_CAP_DATA = struct.Struct("<5I")
+VFS_CAP_FLAGS_EFFECTIVE = 1
+
+# Where a mode has the permissions of each class of users
+OWNER_SHIFT = 6
+GROUP_SHIFT = 3
 
 
-class Ids(NamedTuple):
-    """The UIDs or the GIDs of a thread."""
+def join_halves(low: int, high: int) -> int:
+    """Return a set of capabilities, without the bits that name none."""
+    return (low | high << HALF_SET_BITS) & ALL_CAPABILITIES
+
+
+class FileCapabilities(NamedTuple):
+    """The capabilities that `setcap` has given to a program."""
+
+    permitted: int
+    inheritable: int
+    is_effective: bool
+
+    @classmethod
+    def parse(cls, attribute: bytes) -> Self:
+        """Parse the value of `security.capability`. Its first revision has no high halves."""
+        words = VFS_CAP_DATA.unpack_from(attribute.ljust(VFS_CAP_DATA.size, b"\0"))
+        flags, permitted_low, inheritable_low, permitted_high, inheritable_high = words
+        return cls(
+            permitted=join_halves(permitted_low, permitted_high),
+            inheritable=join_halves(inheritable_low, inheritable_high),
+            is_effective=bool(flags & VFS_CAP_FLAGS_EFFECTIVE),
+        )
+
+
+class ProgramPrivileges(NamedTuple):
+    """What a program's file grants to the thread that executes it; by default, nothing."""
+
+    setuid: int | None = None
+    setgid: int | None = None
+    capabilities: FileCapabilities | None = None
+
+    @classmethod
+    def of_file(cls, file: Ownership, capability_attribute: bytes) -> Self:
+        capabilities = None
+        if capability_attribute:
+            capabilities = FileCapabilities.parse(capability_attribute)
+        is_setgid = file.mode & stat.S_ISGID and file.mode & stat.S_IXGRP
+        return cls(
+            setuid=file.uid if file.mode & stat.S_ISUID else None,
+            setgid=file.gid if is_setgid else None,
+            capabilities=capabilities,
+        )
+
+
+class ThreadIds(NamedTuple):
+    """The four UIDs, or the four GIDs, of a thread."""
 
     real: int = 0
     effective: int = 0
     saved: int = 0
-    files: int = 0
+    file_system: int = 0
+
+    @property
+    def held(self) -> tuple[int, int, int]:
+        """The real, effective and saved ID, among which a thread can switch without privileges."""
+        return self.real, self.effective, self.saved
 
 
 class Credentials(NamedTuple):
-    """By default, those of root. Sets of capabilities are bit masks."""
+    """Who a thread is and what it may do. The defaults describe root."""
 
-    uids: Ids = Ids()
-    gids: Ids = Ids()
+    uids: ThreadIds = ThreadIds()
+    gids: ThreadIds = ThreadIds()
     groups: tuple[int, ...] = ()
-    effective: int = ALL
-    permitted: int = ALL
+    effective: int = ALL_CAPABILITIES
+    permitted: int = ALL_CAPABILITIES
     inheritable: int = 0
-    bounding: int = ALL
+    bounding: int = ALL_CAPABILITIES
     ambient: int = 0
     secure_bits: int = 0
     no_new_privileges: bool = False
@@ -49,70 +108,105 @@ class Credentials(NamedTuple):
         """Return whether a capability is effective."""
         return bool(self.effective >> capability & 1)
 
-    def is_member(self, gid: int) -> bool:
-        """Return whether it has a group's access to files."""
-        return gid == self.gids.files or gid in self.groups
+    def is_in_group(self, gid: int) -> bool:
+        """Return whether the thread has a group's access to files."""
+        return gid == self.gids.file_system or gid in self.groups
 
-    def owns(self, file: Ownership) -> bool:
-        """Return whether it has the rights of a file's owner."""
-        return file.uid == self.uids.files or self.has(FOWNER)
+    def acts_as_owner(self, file: Ownership) -> bool:
+        """Return whether the thread has the rights of a file's owner."""
+        return file.uid == self.uids.file_system or self.has(FOWNER)
 
-    def allows(self, file: Ownership, wanted: int) -> bool:
-        """Return whether it may use a file; `wanted` has the bits of access(2)."""
-        shift = 6 if file.uid == self.uids.files else 3 if self.is_member(file.gid) else 0
-        if file.mode >> shift & wanted == wanted:
+    def may_access(self, file: Ownership, access: int) -> bool:
+        """Return whether the thread may use a file; `access` combines R_OK, W_OK and X_OK."""
+        if file.uid == self.uids.file_system:
+            granted = file.mode >> OWNER_SHIFT
+        elif self.is_in_group(file.gid):
+            granted = file.mode >> GROUP_SHIFT
+        else:
+            granted = file.mode
+        if granted & access == access:
             return True
-        executes = wanted & os.X_OK and not stat.S_ISDIR(file.mode)
-        if self.has(DAC_READ_SEARCH) and not (executes or wanted & os.W_OK):
-            return True
-        return self.has(DAC_OVERRIDE) and not (executes and not file.mode & 0o111)
+        if access & os.X_OK and not stat.S_ISDIR(file.mode):
+            # Not even root executes a file that nobody may execute.
+            return self.has(DAC_OVERRIDE) and bool(file.mode & EXECUTE_BITS)
+        if access & os.W_OK:
+            return self.has(DAC_OVERRIDE)
+        return self.has(DAC_READ_SEARCH) or self.has(DAC_OVERRIDE)
 
     def as_real_user(self) -> Self:
-        """Return what access(2) checks."""
+        """Return the credentials that access(2) checks."""
         return self._replace(
-            uids=self.uids._replace(files=self.uids.real),
-            gids=self.gids._replace(files=self.gids.real),
-            effective=0 if self.uids.real else self.permitted,
+            uids=self.uids._replace(file_system=self.uids.real),
+            gids=self.gids._replace(file_system=self.gids.real),
+            effective=self.permitted if self.uids.real == 0 else 0,
         )
 
-    def with_uids(self, new: Ids) -> Self:
-        """Change the UIDs, and with them the capabilities."""
-        old, effective, permitted, ambient = self.uids, self.effective, self.permitted, self.ambient
-        if self.secure_bits & NO_FIXUP:
+    def with_gids(self, new: ThreadIds) -> Self:
+        return self._replace(gids=new)
+
+    def with_uids(self, new: ThreadIds) -> Self:
+        """Return the credentials with other UIDs. Capabilities come and go with UID 0.
+
+        Source: cap_task_fix_setuid.
+        """
+        if self.secure_bits & SECBIT_NO_SETUID_FIXUP:
             return self._replace(uids=new)
-        if 0 in old[:3] and 0 not in new[:3]:
+        old = self.uids
+        effective = self.effective
+        permitted = self.permitted
+        ambient = self.ambient
+        if 0 in old.held and 0 not in new.held:
             ambient = 0
-            if not self.secure_bits & KEEP_CAPABILITIES:
-                effective = permitted = 0
-        if bool(old.effective) != bool(new.effective):
-            effective = 0 if new.effective else permitted
-        elif bool(old.files) != bool(new.files):
-            effective = effective & ~FOR_FILES | (0 if new.files else permitted & FOR_FILES)
+            if not self.secure_bits & SECBIT_KEEP_CAPS:
+                effective = 0
+                permitted = 0
+        if old.effective == 0 and new.effective != 0:
+            effective = 0
+        elif old.effective != 0 and new.effective == 0:
+            effective = permitted
+        elif old.file_system == 0 and new.file_system != 0:
+            effective &= ~FILE_SYSTEM_CAPABILITIES
+        elif old.file_system != 0 and new.file_system == 0:
+            effective |= permitted & FILE_SYSTEM_CAPABILITIES
         return self._replace(uids=new, effective=effective, permitted=permitted, ambient=ambient)
 
-    def after_exec(self, program: Ownership, attribute: bytes) -> Self | None:
-        """Return those of a program with this `security.capability`; None if it is refused."""
-        flags, *words = FILE_CAPABILITIES.unpack_from(
-            attribute.ljust(FILE_CAPABILITIES.size, b"\0")
-        )
-        forced, allowed = (words[0] | words[2] << 32) & ALL, words[1] | words[3] << 32
-        permitted, is_effective = forced & self.bounding | allowed & self.inheritable, flags & 1
-        if is_effective and forced & ~permitted:
-            return None
-        mode = 0 if self.no_new_privileges else program.mode
-        uid = program.uid if mode & stat.S_ISUID else self.uids.effective
-        gid = program.gid if mode & stat.S_ISGID and mode & stat.S_IXGRP else self.gids.effective
-        is_root = self.uids.real == 0 or (uid == 0 and not attribute)
-        if is_root and not self.secure_bits & NO_ROOT:
-            permitted, is_effective = self.bounding | self.inheritable, is_effective or uid == 0
-        is_raised = attribute or (uid, gid) != (self.uids.effective, self.gids.effective)
-        ambient = 0 if is_raised else self.ambient
-        permitted = permitted & (self.permitted if self.no_new_privileges else ALL) | ambient
+    def after_exec(self, program: ProgramPrivileges) -> Self | None:
+        """Return the credentials with which a program starts; None if its exec fails with EPERM.
+
+        Source: bprm_fill_uid, cap_bprm_creds_from_file.
+        """
+        uid = self.uids.effective
+        gid = self.gids.effective
+        if program.setuid is not None and not self.no_new_privileges:
+            uid = program.setuid
+        if program.setgid is not None and not self.no_new_privileges:
+            gid = program.setgid
+        changes_ids = uid != self.uids.effective or gid != self.gids.effective
+
+        permitted = 0
+        is_effective = False
+        if file := program.capabilities:
+            permitted = (file.permitted & self.bounding) | (file.inheritable & self.inheritable)
+            is_effective = file.is_effective
+            if is_effective and file.permitted & ~permitted:
+                return None  # such a program does not check whether it got its capabilities
+
+        # A setuid-root program that also has file capabilities gets only those.
+        is_root = self.uids.real == 0 or (uid == 0 and not program.capabilities)
+        if is_root and not self.secure_bits & SECBIT_NOROOT:
+            permitted = self.bounding | self.inheritable
+            is_effective = is_effective or uid == 0
+
+        if self.no_new_privileges:
+            permitted &= self.permitted
+
+        ambient = 0 if program.capabilities or changes_ids else self.ambient
+        permitted |= ambient
         return self._replace(
-            uids=Ids(self.uids.real, uid, uid, uid),
-            gids=Ids(self.gids.real, gid, gid, gid),
+            uids=ThreadIds(real=self.uids.real, effective=uid, saved=uid, file_system=uid),
+            gids=ThreadIds(real=self.gids.real, effective=gid, saved=gid, file_system=gid),
             effective=permitted if is_effective else ambient,
             permitted=permitted,
             ambient=ambient,
-            secure_bits=self.secure_bits & ~KEEP_CAPABILITIES,
+            secure_bits=self.secure_bits & ~SECBIT_KEEP_CAPS,
         )

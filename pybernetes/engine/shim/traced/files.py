@@ -1,6 +1,6 @@
 """A file that a call names: whose it is for the container, and who may use it.
 
-Its owner and mode are those of its record (`pybernetes.linux.ownership_records`). A file of the
+The owner and mode come from the file's record (`pybernetes.linux.ownership_records`). A file of the
 node's user that has no record, such as one of a `hostPath`, belongs to whoever looks at it.
 """
 
@@ -10,80 +10,99 @@ import stat
 from contextlib import suppress
 from typing import NamedTuple
 
-from pybernetes.linux import ownership_records
+from pybernetes.linux import ownership_records, xattrs
 from pybernetes.linux.capabilities import DAC_OVERRIDE
 from pybernetes.linux.ownership_records import Ownership
 
+from .actions import failure
 from .credentials import Credentials
-from .thread import failure
 
-OWN_UID = os.geteuid()
-ACL = "system.posix_acl_access"
+NODE_UID = os.geteuid()
+"""The user that the tracer and all its threads really are."""
+RECORDED_CAPABILITY = ownership_records.PREFIX + xattrs.CAPABILITY
+"""The attribute in which the host stores a program's file capabilities."""
+DELETED_SUFFIX = b" (deleted)"
+"""What the kernel appends to the target of a link in /proc once the file has lost that name."""
 
 
-class File(NamedTuple):
-    """A resolved path, whose last name need not exist."""
+class ResolvedFile(NamedTuple):
+    """The result of resolving a path. The last name need not exist."""
 
     path: bytes
-    host: bytes
-    found: os.stat_result | None
+    """The path in the container."""
+    host_path: bytes
+    status_if_exists: os.stat_result | None
     is_descriptor: bool = False
-    """The paths are a link in /proc, which only the kernel can follow."""
+    """Whether both paths are a link in /proc, which only the kernel can follow."""
 
     @property
     def exists(self) -> bool:
-        """Whether the last name exists."""
-        return self.found is not None
+        return self.status_if_exists is not None
 
     @property
-    def info(self) -> os.stat_result:
-        """Its status on the host. Raises OSError if it does not exist."""
-        if self.found is None:
+    def status(self) -> os.stat_result:
+        """The file's real status on the host. Raises OSError if the file does not exist."""
+        if self.status_if_exists is None:
             raise failure(errno.ENOENT)
-        return self.found
+        return self.status_if_exists
 
-    def parent(self) -> "File":
-        """Return its directory, unless it is a mount point. Raises OSError."""
-        host = self.host.rpartition(b"/")[0] or b"/"
-        return File(self.path.rpartition(b"/")[0], host, os.stat(host))
+    def parent(self) -> "ResolvedFile":
+        """Return the directory of a file that is not a mount point. Raises OSError."""
+        path = self.path.rpartition(b"/")[0]
+        host_path = self.host_path.rpartition(b"/")[0] or b"/"
+        return ResolvedFile(path, host_path, os.stat(host_path))
 
-    def record(self) -> Ownership | None:
-        """Return its record, if it has one."""
-        is_own = OWN_UID in (0, self.info.st_uid)
-        return ownership_records.read(self.host, self.info.st_mode) if is_own else None
+    def is_foreign(self) -> bool:
+        """Return whether the file is another real user's, for which the tracer emulates nothing."""
+        return NODE_UID not in (0, self.status.st_uid)
 
-    def seen_by(self, user: Credentials) -> Ownership:
-        """Return its owner and mode."""
-        if record := self.record():
+    def read_record(self) -> Ownership | None:
+        """Return the recorded owner and mode, if the file has a record."""
+        if self.is_foreign():
+            return None
+        return ownership_records.read(self.host_path, self.status.st_mode)
+
+    def ownership_for(self, viewer: Credentials) -> Ownership:
+        """Return the owner and mode that a thread sees."""
+        if record := self.read_record():
             return record
-        if (info := self.info).st_uid == OWN_UID:
-            return Ownership(user.uids.files, user.gids.files, info.st_mode)
-        return Ownership(info.st_uid, info.st_gid, info.st_mode)
+        status = self.status
+        if status.st_uid == NODE_UID:
+            return Ownership(viewer.uids.file_system, viewer.gids.file_system, status.st_mode)
+        return Ownership(status.st_uid, status.st_gid, status.st_mode)
 
-    def require(self, user: Credentials, wanted: int) -> None:
-        """Raise OSError unless a user may use it; `wanted` has the bits of access(2)."""
-        if OWN_UID not in (0, self.info.st_uid):  # the kernel decides by the node's user
+    def is_owned_by(self, user: Credentials) -> bool:
+        """Return whether a thread has the rights of the file's owner."""
+        return user.acts_as_owner(self.ownership_for(user))
+
+    def require_access(self, user: Credentials, access: int) -> None:
+        """Raise OSError unless a thread may use the file; `access` combines R_OK, W_OK and X_OK."""
+        if self.is_foreign():  # the kernel decides, by the node's user
             return
-        if user.has(DAC_OVERRIDE) and not wanted & os.X_OK:
+        if user.has(DAC_OVERRIDE) and not access & os.X_OK:  # this saves reading the record
             return
-        if not (user.allows(self.seen_by(user), wanted) or self.attribute(ACL)):
+        if user.may_access(self.ownership_for(user), access):
+            return
+        if not self.read_attribute(xattrs.ACCESS_ACL):  # an ACL is taken to admit every user
             raise failure(errno.EACCES)
 
-    def attribute(self, name: str) -> bytes:
+    def read_attribute(self, name: str) -> bytes:
         """Return an extended attribute; empty if it is missing."""
         try:
-            return os.getxattr(self.host, name)
+            return os.getxattr(self.host_path, name)
         except OSError as error:
-            if error.errno not in (errno.ENODATA, errno.ENOTSUP, errno.EACCES):
+            if error.errno not in ownership_records.ATTRIBUTE_UNAVAILABLE:
                 raise
             return b""
 
 
-def claim(host: bytes, user: Credentials, directory: File) -> None:
-    """Record who has created a file in a directory."""
-    is_inherited = directory.info.st_mode & stat.S_ISGID
-    gid = directory.seen_by(user).gid if is_inherited else user.gids.files
-    # Another process has removed it, or its file system gives every file to one owner.
+def record_creator(host_path: bytes, creator: Credentials, directory: ResolvedFile) -> None:
+    """Record the owner of a file that a thread has just created in a directory."""
+    if directory.status.st_mode & stat.S_ISGID:
+        gid = directory.ownership_for(creator).gid
+    else:
+        gid = creator.gids.file_system
+    # Another process may have removed the file, or its file system gives every file to one owner.
     with suppress(FileNotFoundError, PermissionError):
-        mode = os.stat(host).st_mode
-        ownership_records.write(host, Ownership(user.uids.files, gid, mode), mode)
+        mode = os.stat(host_path).st_mode
+        ownership_records.write(host_path, Ownership(creator.uids.file_system, gid, mode), mode)

@@ -1,227 +1,277 @@
-"""A container's view of the files: maps its paths to the host's, as mounts would.
+"""A container's view of the files: maps its paths to the host's and back, as mounts would.
 
-A path of the container is absolute and has no trailing slash, so its root is the empty string.
+A *resolved* path is absolute and has no `..`, no symlink among its directories and no trailing
+slash. So the root directory is the empty string.
+
+A *magic link* is a link in /proc such as `cwd` or `fd/3`. Reading it gives a path of the host, and
+the kernel follows it to the file even if that path is gone.
+Source: path_resolution(7), symlink(7).
 """
 
 import errno
 import os
 import re
-from collections.abc import Mapping
-from stat import S_ISDIR, S_ISLNK
+from collections.abc import Container, Iterable
+from stat import S_ISDIR, S_ISLNK, S_IXGRP, S_IXOTH
 
 from pybernetes.linux.capabilities import DAC_OVERRIDE
 from pybernetes.linux.mounting import AT_FDCWD
 from pybernetes.linux.ownership_records import can_have_record
 
-from .files import File
-from .layers import DELETED, SharedFiles
-from .thread import PATH_BYTES_MAX, Thread, failure
+from .actions import failure
+from .files import DELETED_SUFFIX, ResolvedFile
+from .program_copies import ProgramCopies
+from .refusals import Refusals
+from .shared_files import SharedFiles
+from .thread import PATH_BYTES_MAX, Thread
 
-DEVICES = b"fd full mqueue null ptmx pts random stderr stdin stdout tty urandom zero"
-SHARED_WITH_HOST = (b"/proc", b"/sys", *(b"/dev/" + each for each in DEVICES.split()))
+SHARED_WITH_HOST = (
+    b"/proc",
+    b"/sys",
+    b"/dev/fd",
+    b"/dev/full",
+    b"/dev/mqueue",
+    b"/dev/null",
+    b"/dev/ptmx",
+    b"/dev/pts",
+    b"/dev/random",
+    b"/dev/stderr",
+    b"/dev/stdin",
+    b"/dev/stdout",
+    b"/dev/tty",
+    b"/dev/urandom",
+    b"/dev/zero",
+)
 """The host's files that an image's container sees."""
-LINKS_MAX, NAME_BYTES_MAX, REFUSALS_MAX = 40, 256, 20
-PROCESS_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(fd/\d+|ns/\w+))")
-"""A link whose target is a path of the host."""
+SYMLINKS_MAX = 40
+NAME_BYTES_MAX = 256
+DIRECTORY_PATH_BYTES_MAX = PATH_BYTES_MAX - 2 * NAME_BYTES_MAX
+"""A longer path of the host leaves too little room for the names that a call appends."""
+SEARCHABLE_BY_ALL = S_IXGRP | S_IXOTH
+"""With these bits in its real mode, a directory admits everyone: `ownership_records.real_mode`."""
+MAGIC_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(?P<descriptor>fd/\d+|ns/\w+))")
 
 
 class Root:
-    """The root directory and the mounts."""
+    """The root directory and the mounts, and what else all handlers know about the container."""
 
     def __init__(self, *, scratch: str, has_image: bool, hostname: str, container_pid: int) -> None:
         self.scratch = os.fsencode(os.path.realpath(scratch))
-        self.programs = self.scratch + b"/programs"
-        """The directory with the copies that `programs.py` makes."""
-        self.shared = SharedFiles(self.scratch)
-        self.container_pid, self.hostname = container_pid, hostname.encode()
+        self.hostname = hostname.encode()
+        self.container_pid = container_pid
+        """The process that stands in for PID 1."""
+        self.shared_files = SharedFiles(self.scratch)
+        self.program_copies = ProgramCopies(self.scratch)
+        self.refusals = Refusals(self.scratch)
         self.mounts: dict[bytes, bytes] = {}
-        """The host's path of each mount point."""
-        self.overlapping: set[bytes] = set()
-        """The mount points with files that another one has too."""
-        self._targets = {b"": b""}
-        self._read_only: dict[bytes, bool] = {}
-        self._refused: set[str] = set()
+        """The source on the host of each mount point."""
+        self.overlapping_mounts: set[bytes] = set()
+        """The mount points with files that another mount shows too."""
+        self._targets_by_source = {b"": b""}
+        self._read_only_by_path: dict[bytes, bool] = {}
         self.add_mount(b"", self.scratch + b"/root" if has_image else b"")
 
     def add_mount(self, target: bytes, source: bytes, *, read_only: bool = False) -> None:
         """Show a real path of the host at a resolved path of the container."""
-        for other, its_source in self.mounts.items():
-            if other and (_is_below(source, its_source) or _is_below(its_source, source)):
-                self.overlapping |= {other, target}
-        self.mounts[target], self._read_only[target] = source, read_only
-        if not (read_only and _longest(self._targets, source)):  # in doubt, a file is writable
-            self._targets[source] = target
+        for other_target, other_source in self.mounts.items():
+            overlaps = _is_within(source, other_source) or _is_within(other_source, source)
+            if overlaps and other_target != b"":
+                self.overlapping_mounts |= {other_target, target}
+        self.mounts[target] = source
+        self.set_read_only(target, read_only=read_only)
+        # If it is unknown through which mount a file was opened, the file should be writable.
+        is_mounted_already = _longest_prefix(self._targets_by_source, source) != b""
+        if not (read_only and is_mounted_already):
+            self._targets_by_source[source] = target
 
     def set_read_only(self, path: bytes, *, read_only: bool) -> None:
         """Forbid or allow changes below a resolved path. Mounts there keep their own setting."""
-        self._read_only[path] = read_only
-
-    def resolve_for_set_up(self, path: str) -> File:
-        """Resolve an absolute path as the container's root. Its parents need not exist."""
-        return self.resolve(os.fsencode(path), Thread(0), must_exist=False)
-
-    def on_host(self, path: bytes) -> bytes:
-        """Return the host's name for a resolved path."""
-        top = _longest(self.mounts, path)
-        return self.mounts[top] + path[len(top) :] or b"/"
-
-    def in_container(self, host: bytes, *likely: bytes) -> bytes:
-        """Return the container's name for a path of the host, preferably in these mounts."""
-        if _is_below(host, self.programs):
-            return b"/" + host[len(self.programs) :].split(b"/", 2)[-1]
-        for target in likely:
-            if _is_below(host, source := self.mounts[target]):
-                return target + host[len(source) :]
-        top = _longest(self._targets, host)
-        return (self._targets[top] + host[len(top) :]).rstrip(b"/")
+        self._read_only_by_path[path] = read_only
 
     def is_read_only(self, path: bytes) -> bool:
         """Return whether a resolved path is on a read-only mount."""
-        return self._read_only[_longest(self._read_only, path)]
+        return self._read_only_by_path[_longest_prefix(self._read_only_by_path, path)]
 
-    def mount_point(self, path: bytes) -> bytes:
-        """Return the mount that has a resolved path."""
-        return _longest(self.mounts, path)
+    def require_writable_mount(self, file: ResolvedFile, thread: Thread) -> None:
+        """Raise OSError if a file is on a read-only mount."""
+        path = file.path
+        if file.is_descriptor and file.status.st_nlink and can_have_record(file.status.st_mode):
+            path = self.read_link(path, thread)  # pipes, devices and deleted files are exempt
+        if self.is_read_only(path):
+            raise failure(errno.EROFS)
 
-    def path_of(self, thread: Thread, descriptor: int) -> bytes:
-        """Return the path of a descriptor or AT_FDCWD, or else its link. Raises OSError."""
-        link, mounts = thread.link(descriptor), thread.view.mounts
+    def mount_point_of(self, path: bytes) -> bytes:
+        """Return the mount point that a resolved path is in."""
+        return _longest_prefix(self.mounts, path)
+
+    def on_host(self, path: bytes) -> bytes:
+        """Return the host's name for a resolved path."""
+        target = _longest_prefix(self.mounts, path)
+        return (self.mounts[target] + path[len(target) :]) or b"/"
+
+    def in_container(self, host_path: bytes, preferred_mounts: Iterable[bytes] = ()) -> bytes:
+        """Return the container's name for a path of the host, which several mounts may show."""
+        if _is_within(host_path, self.program_copies.directory):
+            return self.program_copies.original_path(host_path)
+        for target in preferred_mounts:
+            source = self.mounts[target]
+            if _is_within(host_path, source):
+                return target + host_path[len(source) :]
+        source = _longest_prefix(self._targets_by_source, host_path)
+        return (self._targets_by_source[source] + host_path[len(source) :]).rstrip(b"/")
+
+    def path_of_descriptor(self, thread: Thread, descriptor: int) -> bytes:
+        """Return the resolved path of a descriptor or of AT_FDCWD. Raises OSError.
+
+        If the file has no usable path, return its magic link.
+        """
+        link = thread.proc_link(descriptor)
         try:
-            host = os.readlink(link)
+            host_path = os.readlink(link)
         except OSError as error:
             if error.errno == errno.ENAMETOOLONG:
                 return link
             raise failure(errno.EBADF) from error
-        is_deep = len(host) > PATH_BYTES_MAX - 2 * NAME_BYTES_MAX
-        if is_deep or host.endswith(DELETED) or not host.startswith(b"/"):
+        has_path = host_path.startswith(b"/") and not host_path.endswith(DELETED_SUFFIX)
+        if not has_path or len(host_path) > DIRECTORY_PATH_BYTES_MAX:
             return link
-        # A duplicate was most likely opened last. The root may have all of the host's files.
-        likely = (
-            [mounts[descriptor]]
-            if descriptor in mounts
-            else filter(None, reversed(mounts.values()))
-        )
-        return self.in_container(host, *likely)
+        opened_through = thread.paths.opened_through
+        if descriptor in opened_through:
+            return self.in_container(host_path, [opened_through[descriptor]])
+        # `dup` is not traced, but most likely it copied the latest descriptor. The root mount is
+        # no candidate, because without an image it has all of the host's files.
+        latest_mounts = filter(None, reversed(opened_through.values()))
+        return self.in_container(host_path, latest_mounts)
+
+    def read_link(self, path: bytes, thread: Thread) -> bytes:
+        """Return a symlink's target; for a magic link, as a container's path. Raises OSError."""
+        target = os.readlink(self.on_host(path))
+        if not (target.startswith(b"/") and MAGIC_LINK.fullmatch(path)):
+            return target
+        mount_point = _mount_behind_link(path, thread)
+        preferred_mounts = [mount_point] if mount_point else []
+        return self.in_container(target, preferred_mounts) or b"/"
+
+    def resolve_for_set_up(self, path: str) -> ResolvedFile:
+        """Resolve an absolute path as the container's root. Its parents need not exist."""
+        return self.resolve(os.fsencode(path), Thread(tid=0), needs_parents=False)
 
     def resolve(
         self,
-        path: bytes,
+        given_path: bytes,
         thread: Thread,
         start: bytes | None = None,
         *,
         follow: bool = True,
-        must_exist: bool = True,
-    ) -> File:
-        """Resolve `..` and symlinks as the kernel would for a thread. Raises OSError.
+        needs_parents: bool = True,
+    ) -> ResolvedFile:
+        """Resolve `..` and symlinks, name by name, as the kernel would. Raises OSError.
 
-        A relative path begins at `start`, or at the working directory. The last name need not
+        A relative path begins at `start`, or else at the working directory. The last name need not
         exist. If it is a symlink, it is resolved only with `follow`.
         """
-        user, top, mounts = thread.credentials, thread.view.root, self.mounts
-        if path.startswith(b"/"):
-            resolved = top
+        if given_path.startswith(b"/"):
+            path = thread.paths.chroot
         else:
-            resolved = self.path_of(thread, AT_FDCWD) if start is None else start
-        host, found, names, links = self.on_host(resolved), None, path.split(b"/")[::-1], 0
-        may_search = user.has(DAC_OVERRIDE)
-        while names:
-            if not (name := names.pop()):
+            path = self.path_of_descriptor(thread, AT_FDCWD) if start is None else start
+        host_path = self.on_host(path)
+        status = None  # of `host_path`, once it is known
+        names_left = given_path.split(b"/")[::-1]  # a stack; a trailing slash leaves an empty name
+        symlink_count = 0
+        must_check_search = not thread.credentials.has(DAC_OVERRIDE)
+        while names_left:
+            if not (name := names_left.pop()):
                 continue
-            if resolved and not may_search:
-                found = found or os.stat(host)
-                if found.st_mode & 0o011 != 0o011:  # see `real_mode`
-                    File(resolved, host, found).require(user, os.X_OK)
-            if name == b"." or (name == b".." and resolved == top):
+            if must_check_search and path:
+                status = status or os.stat(host_path)
+                if status.st_mode & SEARCHABLE_BY_ALL != SEARCHABLE_BY_ALL:
+                    directory = ResolvedFile(path, host_path, status)
+                    directory.require_access(thread.credentials, os.X_OK)
+            if name in (b".", b"..") and (next_path := _step_dots(path, name, thread)) is not None:
+                if next_path != path:
+                    path = next_path
+                    host_path = self.on_host(path)
+                    status = None
                 continue
-            if name == b".." and not PROCESS_LINK.fullmatch(resolved.rstrip(b"/.")):
-                resolved = resolved.rpartition(b"/")[0]
-                host, found = self.on_host(resolved), None
-                continue
-            if resolved == b"/proc" and (names or follow):
-                name = self._process(name, names, thread)
-            parent, resolved = resolved, resolved + b"/" + name
-            host = mounts.get(resolved, host.rstrip(b"/") + b"/" + name) or b"/"
+            if path == b"/proc" and (names_left or follow):
+                name = self._real_name_in_proc(name, names_left, thread)
+            path += b"/" + name
+            host_path = self.mounts.get(path, host_path.rstrip(b"/") + b"/" + name) or b"/"
             try:
-                found = os.lstat(host)
+                status = os.lstat(host_path)
             except FileNotFoundError:
-                if must_exist and any(names):
+                if not any(names_left):
+                    return ResolvedFile(path, host_path, None)
+                if needs_parents:
                     raise
-                if not any(names):
-                    return File(resolved, host, None)
-                found = None
+                status = None
                 continue
-            if S_ISDIR(found.st_mode) or not (names or follow):
+            if S_ISDIR(status.st_mode):
                 continue
-            if not S_ISLNK(found.st_mode):
-                if names:
-                    raise failure(errno.ENOTDIR)
-                break
-            process_link = PROCESS_LINK.fullmatch(resolved)
-            if process_link and process_link[1] and not names:
-                return File(resolved, host, os.stat(host), is_descriptor=True)
-            if (links := links + 1) > LINKS_MAX:
-                raise failure(errno.ELOOP)
-            target = self.read_link(resolved, thread) if process_link else os.readlink(host)
-            resolved = parent if not target.startswith(b"/") else b"" if process_link else top
-            host, found = self.on_host(resolved), None
-            names += target.split(b"/")[::-1]
-        found = found or os.stat(host)
-        is_link = S_ISDIR(found.st_mode) and PROCESS_LINK.fullmatch(resolved)  # from `path_of`
-        return File(resolved, host, found, bool(is_link))
+            if S_ISLNK(status.st_mode) and (names_left or follow):
+                magic_link = MAGIC_LINK.fullmatch(path)
+                if magic_link and magic_link["descriptor"] and not names_left:
+                    return ResolvedFile(path, host_path, os.stat(host_path), is_descriptor=True)
+                symlink_count += 1
+                if symlink_count > SYMLINKS_MAX:
+                    raise failure(errno.ELOOP)
+                target = self.read_link(path, thread) if magic_link else os.readlink(host_path)
+                names_left += target.split(b"/")[::-1]
+                path = _start_of_target(path, target, thread, is_magic=bool(magic_link))
+                host_path = self.on_host(path)
+                status = None
+            elif names_left:
+                raise failure(errno.ENOTDIR)
+        status = status or os.stat(host_path)
+        is_descriptor = S_ISDIR(status.st_mode) and bool(MAGIC_LINK.fullmatch(path))  # as `start`
+        return ResolvedFile(path, host_path, status, is_descriptor)
 
-    def _process(self, name: bytes, rest: list[bytes], thread: Thread) -> bytes:
-        if name == b"1" and rest in ([b"stat"], [b"status"]):  # or it would be its own ancestor
-            return name
+    def _real_name_in_proc(self, name: bytes, names_left: list[bytes], thread: Thread) -> bytes:
+        """Translate the names in /proc that would mean the tracer or the host's init."""
+        if name == b"self" and thread.pid:  # the set-up has no process yet
+            return b"%d" % thread.pid
         if name == b"thread-self":
             return b"%d/task/%d" % (thread.pid, thread.tid)
-        pid = {b"self": thread.pid, b"1": self.container_pid}.get(name)
-        return b"%d" % pid if pid else name
-
-    def read_link(self, path: bytes, thread: Thread) -> bytes:
-        """Return the target of a symlink, as a path of the container. Raises OSError."""
-        target = os.readlink(self.on_host(path))
-        if not (target.startswith(b"/") and PROCESS_LINK.fullmatch(path)):
-            return target
-        name = path.rpartition(b"/")[2]
-        key = AT_FDCWD if name == b"cwd" else int(name) if name.isdigit() else -1
-        likely = thread.view.mounts.get(key) if path.startswith(b"/proc/%d/" % thread.pid) else None
-        return self.in_container(target, *filter(None, [likely])) or b"/"
-
-    def require_writable(self, file: File, thread: Thread) -> None:
-        """Raise OSError if a file is on a read-only mount."""
-        path = file.path
-        if file.is_descriptor and file.info.st_nlink and can_have_record(file.info.st_mode):
-            path = self.read_link(path, thread)
-        if self.is_read_only(path):
-            raise failure(errno.EROFS)
-
-    def is_shared(self, file: File) -> bool:
-        """Return whether a file is a layer's. A descriptor may outlast the container's link."""
-        return (file.is_descriptor or file.info.st_nlink > 1) and self.shared.names(file.info) > 0
-
-    def changeable(self, file: File, thread: Thread) -> File:
-        """Return the container's own copy of a file. Raises OSError on a read-only mount."""
-        is_shared = self.is_shared(file)
-        self.require_writable(file, thread)
-        if not is_shared:
-            return file
-        host = self.shared.copy_up(file.host)
-        return File(file.path, host, os.lstat(host))
-
-    def refusal(self, what: str, number: int = errno.EPERM) -> OSError:
-        """Return the error for what only the tracer cannot do, and tell the node agent."""
-        if what not in self._refused and len(self._refused) < REFUSALS_MAX:
-            self._refused.add(what)
-            with open(self.scratch + b"/refused", "a", errors="replace") as file:
-                file.write(f"{what}\n")
-        return failure(number)
+        # These two files name the parent, so PID 1 would seem to be its own ancestor.
+        if name == b"1" and names_left not in ([b"stat"], [b"status"]):
+            return b"%d" % self.container_pid
+        return name
 
 
-def _longest(prefixes: Mapping[bytes, object], path: bytes) -> bytes:
+def _step_dots(directory: bytes, name: bytes, thread: Thread) -> bytes | None:
+    """Return where `.` or `..` leads; None above a magic link, where only the kernel knows."""
+    if name == b"." or directory == thread.paths.chroot:
+        return directory
+    if MAGIC_LINK.fullmatch(directory.rstrip(b"/.")):
+        return None
+    return directory.rpartition(b"/")[0]
+
+
+def _start_of_target(link: bytes, target: bytes, thread: Thread, *, is_magic: bool) -> bytes:
+    """Return the directory from which a symlink's target is resolved."""
+    if not target.startswith(b"/"):
+        return link.rpartition(b"/")[0]
+    return b"" if is_magic else thread.paths.chroot
+
+
+def _mount_behind_link(magic_link: bytes, thread: Thread) -> bytes | None:
+    """Return the mount point through which a process opened one of its own files, if known."""
+    if not magic_link.startswith(b"/proc/%d/" % thread.pid):
+        return None
+    name = magic_link.rpartition(b"/")[2]
+    if name == b"cwd":
+        return thread.paths.opened_through.get(AT_FDCWD)
+    if name.isdigit():
+        return thread.paths.opened_through.get(int(name))
+    return None
+
+
+def _longest_prefix(prefixes: Container[bytes], path: bytes) -> bytes:
+    """Return the path itself or its nearest ancestor among `prefixes`, which include the root."""
     while path not in prefixes:
         path = path.rpartition(b"/")[0]
     return path
 
 
-def _is_below(path: bytes, top: bytes) -> bool:
-    return path.startswith(top) and path[len(top) : len(top) + 1] in (b"", b"/")
+def _is_within(path: bytes, directory: bytes) -> bool:
+    return path == directory or path.startswith(directory + b"/")

@@ -11,10 +11,30 @@ both stops look the same. So a tracer's first changed call is an mmap, whose res
 Everything that affects transitions is in this table. A missing entry is a bug of the tracer.
 """
 
-from enum import IntEnum
+from enum import IntEnum, auto
 
-State = IntEnum("State", "RUNNING PROBING ENTERING CALLING")
-Event = IntEnum("Event", "FIRST_CHANGE CHANGE CHANGE_BEFORE_ENTRY ENTRY RETURN")
+
+class State(IntEnum):
+    RUNNING = auto()
+    """No changed call is under way."""
+    PROBING = auto()
+    """The next stop is the entry or the return of an mmap, depending on the kernel."""
+    ENTERING = auto()
+    """The next stop is the entry of the changed call."""
+    CALLING = auto()
+    """The next stop is the return of the changed call."""
+
+
+class Event(IntEnum):
+    FIRST_CHANGE = auto()
+    """The tracer has changed a call, and does not know yet how this kernel stops."""
+    CHANGE = auto()
+    """The tracer has changed a call on Linux."""
+    CHANGE_BEFORE_ENTRY = auto()
+    """The tracer has changed a call in gVisor."""
+    ENTRY = auto()
+    RETURN = auto()
+
 
 TRANSITIONS = {
     State.RUNNING: {

@@ -1,194 +1,207 @@
-"""A traced thread that is stopped at a system call: its registers and its memory."""
+"""A traced thread: what the tracer remembers about it, its registers and its memory."""
 
 import ctypes
 import errno
 import os
-import struct
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from io import FileIO
 from operator import itemgetter
 from typing import NamedTuple
 
-from pybernetes.linux.libc import libc
 from pybernetes.linux.mounting import AT_FDCWD
 
+from . import ptrace
+from .actions import Action, OnReturn, failure
 from .credentials import Credentials
-from .kernel import CPU, MACHINE
+from .processors import CPU, MACHINE, WORD_BYTES
 from .states import TRANSITIONS, Event, State
 
-POKEDATA, GETREGSET, SETREGSET = 5, 0x4204, 0x4205
-GENERAL_REGISTERS, ARM_SYSTEM_CALL = 1, 0x404
-PAGE_BYTES = PATH_BYTES_MAX = 4096
-WORD_BYTES, USUAL_PATH_BYTES = 8, 256
+PAGE_BYTES = 4096
+PATH_BYTES_MAX = 4096
+USUAL_PATH_BYTES = 256
+OPEN_MEMORY_FILES_MAX = 32
+UINT_MASK = 0xFFFFFFFF
+INT_SIGN_BIT = 0x80000000
 NO_CALL = -1
+"""The call number that makes the kernel skip a call."""
 
-Value = int | bytes | list[int | bytes]
-"""A new argument: a number, a pointer to these bytes, or a pointer to an array of such values."""
-After = Callable[[int], int | None]
-"""Takes a call's result and returns the one to report, or None to handle the call again."""
-
-
-class Rewrite(NamedTuple):
-    """Make the call with other arguments."""
-
-    arguments: Mapping[int, Value]
-    after: After | None = None
-    number: int | None = None
-    """That of another call."""
+# Sets of registers
+NT_PRSTATUS = 1
+NT_ARM_SYSTEM_CALL = 0x404
 
 
-Action = int | Rewrite | None
-"""What a handler decides: the result without a call, a changed call, or the call as it is."""
+class _IoVector(ctypes.Structure):
+    """A struct iovec."""
 
-libc.ptrace.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p)
-_Vector = ctypes.c_size_t * 2
-_registers, _number = (ctypes.c_long * CPU.register_count)(), ctypes.c_int()
-_REGISTERS, _NUMBER = (
-    _Vector(ctypes.addressof(x), ctypes.sizeof(x)) for x in (_registers, _number)
-)
-"""The buffers of all requests for registers: creating them would cost more than the request."""
+    _fields_ = (("address", ctypes.c_size_t), ("size", ctypes.c_size_t))
+
+
+# All threads share these buffers, because creating one costs more than the request that fills it.
+_registers = (ctypes.c_long * CPU.register_count)()
 _register_bytes = memoryview(_registers).cast("B")
-_arguments_in = itemgetter(*CPU.arguments)
+_registers_vector = _IoVector(ctypes.addressof(_registers))
+_registers_vector_address = ctypes.addressof(_registers_vector)
+_call_number = ctypes.c_int()
+_call_number_vector = _IoVector(ctypes.addressof(_call_number))
+_select_arguments = itemgetter(*CPU.argument_registers)
 
 
-def ptrace(request: int, tid: int, address: int = 0, data: object = 0) -> None:
-    """Make a ptrace request. Raises OSError, such as ProcessLookupError for a killed thread."""
-    if libc.ptrace(request, tid, address, data) < 0:
-        raise failure(ctypes.get_errno())
+def as_int(argument: int) -> int:
+    """Return an argument of C's type `int`. The upper half of its register is undefined."""
+    return ((argument + INT_SIGN_BIT) & UINT_MASK) - INT_SIGN_BIT
 
 
-def failure(number: int) -> OSError:
-    """Return the error with which a call fails."""
-    return OSError(number, os.strerror(number))
+def as_unsigned(argument: int) -> int:
+    """Return an argument of C's type `unsigned int`, such as a UID."""
+    return argument & UINT_MASK
 
 
-def as_int(value: int) -> int:
-    """Return an argument of C's type `int`, whose register may have other upper bits."""
-    return (value + 0x80000000 & 0xFFFFFFFF) - 0x80000000
+class ArgumentBuffer(NamedTuple):
+    """Memory that the tracer has mapped into a thread, to which changed arguments point."""
+
+    address: int
+    size: int
 
 
-@lru_cache(maxsize=32)
-def _memory(thread: "Thread") -> FileIO:
-    """Open a thread's memory, since gVisor lacks process_vm_readv."""
-    try:
-        return FileIO(f"/proc/{thread.tid}/mem", "r+")
-    except PermissionError:
-        return FileIO(f"/proc/{thread.tid}/mem")
+NO_BUFFER = ArgumentBuffer(address=0, size=0)
 
 
-class View:
-    """What the threads of a process know about their paths, and the kernel does not."""
+class PathContext:
+    """The facts about a process's paths that the kernel does not know. Its threads share them."""
 
-    def __init__(self, parent: "View | None") -> None:
-        self.root: bytes = parent.root if parent else b""
-        """The directory of its chroot."""
-        self.mounts: dict[int, bytes] = {**parent.mounts} if parent else {}
-        """The mount point through which it has opened a descriptor, or AT_FDCWD."""
+    def __init__(self, parent: "PathContext | None") -> None:
+        self.chroot: bytes = parent.chroot if parent else b""
+        """The process's root directory, as a path of the container."""
+        self.opened_through: dict[int, bytes] = dict(parent.opened_through) if parent else {}
+        """The mount point that led to a descriptor or to AT_FDCWD, the latest last.
 
-    def shown(self, path: bytes) -> bytes:
-        """Return its name for a path of the container."""
-        return (
-            (path.removeprefix(self.root) or b"/")
-            if (path + b"/").startswith(self.root + b"/")
-            else path
-        )
+        The host's path does not tell this when a volume is mounted twice.
+        """
+
+    def strip_chroot(self, path: bytes) -> bytes:
+        """Return the process's name for a path of the container."""
+        if (path + b"/").startswith(self.chroot + b"/"):
+            return path.removeprefix(self.chroot) or b"/"
+        return path
 
 
 class Thread:
-    """The tracer's state of one thread."""
+    """One thread of one program: an exec replaces the object. A new thread joins `all_threads`."""
 
     def __init__(self, tid: int, parent: "Thread | None" = None) -> None:
-        self.tid = self.pid = tid
+        self.tid = tid
+        self.pid = tid
+        self.all_threads: dict[int, Thread] = parent.all_threads if parent else {}
+        """The threads of this tracer, by TID."""
+        self.all_threads[tid] = self
         self.credentials: Credentials = parent.credentials if parent else Credentials()
-        self.after_exec = self.credentials
-        """Those of the program that it is about to start."""
-        self.view: View = View(parent.view if parent else None)
-        self.all: dict[int, Thread] = parent.all if parent else {}
-        """The tracer's threads, to which a new one adds itself."""
-        self.all[tid] = self
-        self.scratch = (0, 0)
-        """The address and size of the thread's memory for changed arguments."""
-        self.unused_scratch: list[tuple[int, int]] = []
-        """That of exited threads; all threads with the same memory share this list."""
-        self.state = State.RUNNING
-        self.after: After | None = None
-        """That of the changed call, unless it is RUNNING."""
-        self.attempt = 0
-        """How often the handler has asked to handle this call again."""
-        self.held: int | None = None
-        """A descriptor that the call needs."""
-        self._saved = b""
-        """The registers with which it made the call."""
-        self.arguments: tuple[int, ...] = ()
+        self.credentials_after_exec = self.credentials
+        """The credentials that take effect if the current execve succeeds."""
+        self.paths: PathContext = PathContext(parent.paths if parent else None)
+        self.buffer = NO_BUFFER
+        self.spare_buffers: list[ArgumentBuffer] = []
+        """The buffers of exited threads. All threads of an address space share this list."""
 
-    def link(self, descriptor: int) -> bytes:
+        # The rest describes the current system call.
+        self.state = State.RUNNING
+        self.arguments: tuple[int, ...] = ()
+        """The six arguments as the program gave them."""
+        self.on_return: OnReturn | None = None
+        self.repetitions = 0
+        """How often the handler has asked to handle the call again."""
+        self.lent_descriptor: int | None = None
+        """A descriptor of the tracer that the changed call names, by its link in /proc."""
+        self._original_registers = b""
+
+    def proc_link(self, descriptor: int) -> bytes:
         """Return the link in /proc to the file of a descriptor, or of AT_FDCWD."""
         if descriptor == AT_FDCWD:
             return b"/proc/%d/cwd" % self.tid
         return b"/proc/%d/fd/%d" % (self.tid, descriptor)
 
     def advance(self, event: Event) -> None:
-        """Change its state."""
+        """Move to the state that follows an event."""
         self.state = TRANSITIONS[self.state][event]
 
-    def release(self) -> None:
-        """Close the descriptor that a call needed."""
-        if self.held is not None:
-            os.close(self.held)
-            self.held = None
+    def lend_descriptor(self, descriptor: int) -> bytes:
+        """Return a path to a descriptor of the tracer, which is closed when the call ends."""
+        self.lent_descriptor = descriptor
+        return b"/proc/%d/fd/%d" % (os.getpid(), descriptor)
+
+    def keep_lent_descriptor(self) -> int:
+        """Return the lent descriptor, which now stays open until the caller closes it."""
+        descriptor = self.lent_descriptor
+        assert descriptor is not None
+        self.lent_descriptor = None
+        return descriptor
+
+    def close_lent_descriptor(self) -> None:
+        if self.lent_descriptor is not None:
+            os.close(self.lent_descriptor)
+            self.lent_descriptor = None
 
     def load_call(self) -> int:
-        """Read the call at which the thread is stopped, and return its number."""
-        self._transfer(GETREGSET)
-        self._saved, self.arguments = bytes(_register_bytes), _arguments_in(_registers)
-        return int(_registers[CPU.number])
+        """Read the arguments of the call at which the thread has stopped; return its number."""
+        self._transfer_registers(ptrace.GETREGSET)
+        self._original_registers = bytes(_register_bytes)
+        self.arguments = _select_arguments(_registers)
+        return int(_registers[CPU.number_register])
 
-    def result(self) -> int:
+    def read_result(self) -> int:
         """Return the result of the call from which the thread is returning."""
-        self._transfer(GETREGSET)
-        return int(_registers[CPU.result])
+        self._transfer_registers(ptrace.GETREGSET)
+        return int(_registers[CPU.result_register])
 
-    def change_call(self, arguments: Mapping[int, int], number: int | None = None) -> None:
-        """Change arguments, or the whole call."""
-        _register_bytes[:] = self._saved
+    def change_call(self, arguments: Mapping[int, int], call_number: int | None) -> None:
+        """Replace arguments by their index, and optionally the call itself."""
+        _register_bytes[:] = self._original_registers
         for index, value in arguments.items():
-            _registers[CPU.arguments[index]] = value
-        self._set_registers(number)
+            _registers[CPU.argument_registers[index]] = value
+        if call_number is not None:
+            self._set_call_number(call_number)
+        self._transfer_registers(ptrace.SETREGSET)
 
     def skip_call(self, result: int) -> None:
-        """Return a result without making the call."""
-        _register_bytes[:] = self._saved
-        _registers[CPU.result] = result
-        self._set_registers(NO_CALL)
+        """Give the program a result without making the call."""
+        _register_bytes[:] = self._original_registers
+        _registers[CPU.result_register] = result
+        self._set_call_number(NO_CALL)
+        self._transfer_registers(ptrace.SETREGSET)
 
-    def finish_call(self, result: int | None) -> None:
-        """Restore the registers and return a result; with None, go back to before the call."""
-        _register_bytes[:] = self._saved
-        if result is not None:
-            _registers[CPU.result] = result
+    def finish_call(self, result: int) -> None:
+        """At the return of a changed call, restore the registers and give the program a result."""
+        _register_bytes[:] = self._original_registers
+        _registers[CPU.result_register] = result
+        self._transfer_registers(ptrace.SETREGSET)
+
+    def repeat_call(self) -> None:
+        """At the return of a changed call, rewind the thread to just before its original call."""
+        _register_bytes[:] = self._original_registers
+        _registers[CPU.program_counter] -= CPU.call_instruction_bytes
+        if MACHINE == "x86_64":  # the instruction takes its number from the result's register
+            _registers[CPU.result_register] = _registers[CPU.number_register]
+        self._transfer_registers(ptrace.SETREGSET)
+
+    def _set_call_number(self, number: int) -> None:
+        if MACHINE == "aarch64":  # the kernel has already copied the number out of its register
+            _call_number.value = number
+            _call_number_vector.size = ctypes.sizeof(_call_number)
+            vector_address = ctypes.addressof(_call_number_vector)
+            ptrace.request(ptrace.SETREGSET, self.tid, NT_ARM_SYSTEM_CALL, vector_address)
         else:
-            _registers[CPU.program_counter] -= CPU.call_bytes
-            if MACHINE == "x86_64":  # the instruction takes its number from the result's register
-                _registers[CPU.result] = _registers[CPU.number]
-        self._set_registers(None)
+            _registers[CPU.number_register] = number
 
-    def _set_registers(self, number: int | None) -> None:
-        if number is not None and MACHINE == "aarch64":
-            _number.value, _NUMBER[1] = number, ctypes.sizeof(_number)
-            ptrace(SETREGSET, self.tid, ARM_SYSTEM_CALL, _NUMBER)
-        elif number is not None:
-            _registers[CPU.number] = number
-        self._transfer(SETREGSET)
-
-    def _transfer(self, request: int) -> None:
-        _REGISTERS[1] = len(_register_bytes)  # gVisor overwrites it
-        ptrace(request, self.tid, GENERAL_REGISTERS, _REGISTERS)
+    def _transfer_registers(self, operation: int) -> None:
+        _registers_vector.size = len(_register_bytes)  # each time, because gVisor overwrites it
+        ptrace.request(operation, self.tid, NT_PRSTATUS, _registers_vector_address)
 
     def read(self, address: int, size: int) -> bytes:
-        """Read its memory. Raises OSError."""
+        """Read the thread's memory. Raises OSError."""
+        if not size:
+            return b""
         try:
-            data = os.pread(_memory(self).fileno(), size, address) if size else b""
+            data = os.pread(_open_memory(self).fileno(), size, address)
         except OSError as error:
             raise failure(errno.EFAULT) from error
         if len(data) < size:
@@ -196,46 +209,54 @@ class Thread:
         return data
 
     def write(self, address: int, data: bytes) -> None:
-        """Write to its memory. Raises OSError."""
+        """Write to the thread's memory. Raises OSError."""
         try:
-            os.pwrite(_memory(self).fileno(), data, address)
+            os.pwrite(_open_memory(self).fileno(), data, address)
         except OSError:  # in gVisor that file is read-only
-            start, end = address - address % WORD_BYTES, address + len(data)
-            words = bytearray(self.read(start, end + -end % WORD_BYTES - start))
-            words[address - start : end - start] = data
-            for index, word in enumerate(memoryview(words).cast("Q")):
-                ptrace(POKEDATA, self.tid, start + index * WORD_BYTES, word)
+            self._write_word_by_word(address, data)
 
-    def read_path(self, address: int) -> bytes:
-        """Read a path, but no page beyond its end. Raises OSError."""
+    def _write_word_by_word(self, address: int, data: bytes) -> None:
+        bytes_before = address % WORD_BYTES
+        bytes_after = -(address + len(data)) % WORD_BYTES
+        aligned_address = address - bytes_before
+        words = bytearray(self.read(aligned_address, bytes_before + len(data) + bytes_after))
+        words[bytes_before : bytes_before + len(data)] = data
+        for index, word in enumerate(memoryview(words).cast("Q")):
+            ptrace.request(ptrace.POKEDATA, self.tid, aligned_address + index * WORD_BYTES, word)
+
+    def read_string(self, address: int) -> bytes:
+        """Read a null-terminated path or name. Raises OSError."""
+        # No read crosses the end of a page, because the next page may not be mapped.
         data = self.read(address, min(USUAL_PATH_BYTES, PAGE_BYTES - address % PAGE_BYTES))
         while (end := data.find(b"\0", 0, PATH_BYTES_MAX)) < 0:
             if len(data) >= PATH_BYTES_MAX:
                 raise failure(errno.ENAMETOOLONG)
-            data += self.read(after := address + len(data), PAGE_BYTES - after % PAGE_BYTES)
+            next_address = address + len(data)
+            data += self.read(next_address, PAGE_BYTES - next_address % PAGE_BYTES)
         return data[:end]
 
     def read_pointers(self, address: int) -> list[int]:
-        """Read an array that ends with a null pointer. Raises OSError."""
+        """Read an array that ends with a null pointer, such as argv. Raises OSError."""
+        if not address:
+            return []
         pointers: list[int] = []
-        while address and 0 not in pointers:
-            size = max(WORD_BYTES, (PAGE_BYTES - address % PAGE_BYTES) // WORD_BYTES * WORD_BYTES)
+        while 0 not in pointers:
+            words_left_in_page = (PAGE_BYTES - address % PAGE_BYTES) // WORD_BYTES
+            size = max(1, words_left_in_page) * WORD_BYTES
             pointers += memoryview(self.read(address, size)).cast("q")
             address += size
-        return pointers[: pointers.index(0)] if pointers else []
+        return pointers[: pointers.index(0)]
 
 
-def lay_out(arguments: Mapping[int, Value], address: int) -> tuple[dict[int, int], bytes]:
-    """Return the arguments as numbers, and the memory at `address` to which they point."""
-    memory = bytearray()
+Handler = Callable[[Thread], Action]
+"""Decides about the call at which a thread has stopped."""
 
-    def place(value: Value) -> int:
-        if isinstance(value, int):
-            return value
-        if isinstance(value, list):
-            value = struct.pack(f"{len(value) + 1}q", *map(place, value), 0)
-        start = len(memory)
-        memory.extend(value + bytes(WORD_BYTES - len(value) % WORD_BYTES))
-        return address + start
 
-    return {index: place(value) for index, value in arguments.items()}, bytes(memory)
+@lru_cache(maxsize=OPEN_MEMORY_FILES_MAX)
+def _open_memory(thread: Thread) -> FileIO:
+    """Open a thread's memory as a file, since gVisor lacks process_vm_readv."""
+    path = f"/proc/{thread.tid}/mem"
+    try:
+        return FileIO(path, "r+")
+    except PermissionError:
+        return FileIO(path)

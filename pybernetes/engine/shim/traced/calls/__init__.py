@@ -1,0 +1,5 @@
+"""The handlers of system calls, by subject. `table.py` collects them.
+
+A handler gets the stopped thread, and returns what should become of the call (`../actions.py`).
+Handlers check in the kernel's order, so that a call with several faults gets the kernel's errno.
+"""
