@@ -14,7 +14,7 @@ START = """
 rng = random.Random(SEED)
 KEPT = 0x800401FF  # CHOWN to SETPCAP, SYS_CHROOT and SETFCAP
 def checked(result): return errno.errorcode[ctypes.get_errno()] if result < 0 else result
-def prctl(*words): return checked(libc.prctl(*map(ctypes.c_ulong, (*words, 0, 0, 0)[:5])))
+def prctl(*words): return checked(libc.prctl(*map(ctypes.c_ulong, (*words, 0, 0, 0, 0)[:5])))
 HEADER = struct.pack("Ii", 0x20080522, 0)
 def capset(*sets): return checked(libc.capset(HEADER, struct.pack("3I12x", *sets)))
 def in_child(act):
@@ -73,12 +73,44 @@ def step():
 for number in range(60):
     rng.seed(f"{SEED} {number}"); in_child(step)
 """
+RUNC_SET_UP = """
+PROGRAMS = {  # mode, and the flags and the permitted set of the file capabilities
+    "plain": (0o755, None), "setuid": (0o4755, None), "both": (0o4755, (0x2000001, 1)),
+    "effective": (0o755, (0x2000001, 1)), "permitted": (0o755, (0x2000000, 0x21)),
+}
+for name, (mode, capabilities) in PROGRAMS.items():
+    shutil.copy("/bin/bash", name); os.chmod(name, mode)
+    if capabilities: os.setxattr(name, "security.capability", struct.pack("2I12x", *capabilities))
+SHOW = ("while read -r line; do case $line in [UG]id*|Groups*|Cap*|NoNewPrivs*) echo $line; esac;"
+    "done </proc/self/status")
+def show():
+    libc.capget(HEADER, sets := ctypes.create_string_buffer(24))
+    print(sets.raw.hex(), [prctl(23, number) for number in (0, 5, 8, 40, 63)], prctl(7), prctl(39))
+def start():
+    print(program, uids, hex(allowed), no_new_privileges)
+    for number in range(41): allowed >> number & 1 or prctl(24, number)
+    prctl(8, 1); os.setgroups([3]); os.setresgid(*uids); os.setresuid(*uids); prctl(8, 0); show()
+    print(capset(allowed, allowed, 0), no_new_privileges and prctl(38, 1)); show()
+    script = f"{SHOW}; exec /proc/self/exe -pc '{SHOW}'"
+    print(attempt(os.execve, program, [program, "-pc", script], {}))
+for program in PROGRAMS:
+    for uids in ((0, 0, 0), (1, 1, 1)):
+        for allowed in (0, 1, 0x20, KEPT):
+            for no_new_privileges in (False, True): in_child(start)
+"""
 
 
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("program", [FILES, CREDENTIALS], ids=["files", "credentials"])
 def test_generated_programs_get_the_kernels_answers(tmp_path, program: str, seed: int) -> None:
-    code = f"SEED = {seed}{START}{program}"
+    compare_with_the_kernel(tmp_path, f"SEED = {seed}{START}{program}")
+
+
+def test_after_runcs_set_up_a_program_has_the_kernels_credentials(tmp_path) -> None:
+    compare_with_the_kernel(tmp_path, f"SEED = 0{START}{RUNC_SET_UP}")
+
+
+def compare_with_the_kernel(tmp_path, code: str) -> None:
     if os.statvfs(tmp_path).f_flag & os.ST_NOSUID:
         pytest.skip("the temporary directory is mounted with nosuid")
     native = f"{PRELUDE}os.chdir({str(tmp_path)!r})\n{code}"

@@ -103,6 +103,8 @@ class Credentials(NamedTuple):
     ambient: int = 0
     secure_bits: int = 0
     no_new_privileges: bool = False
+    program: ProgramPrivileges = ProgramPrivileges()
+    """What the running program's file grants, in case the program executes itself again."""
 
     def has(self, capability: int) -> bool:
         """Return whether a capability is effective."""
@@ -209,4 +211,5 @@ class Credentials(NamedTuple):
             permitted=permitted,
             ambient=ambient,
             secure_bits=self.secure_bits & ~SECBIT_KEEP_CAPS,
+            program=program,
         )

@@ -43,7 +43,7 @@ def _execve(where: FileArgument, root: Root, thread: Thread) -> Action:
     path_address, argv_address, environment_address, *_ = thread.arguments[where.path_index :]
     given_path = thread.read_string(path_address)
     if given_path == b"/proc/self/exe":  # this file needs no changes, and may have been deleted
-        _prepare_credentials(thread, ProgramPrivileges())
+        _prepare_credentials(thread, thread.credentials.program)
         return None
     named_file, _ = find_file(root, thread, where)
     if stat.S_ISLNK(named_file.status.st_mode):  # with AT_SYMLINK_NOFOLLOW
