@@ -98,6 +98,15 @@ for program in PROGRAMS:
         for allowed in (0, 1, 0x20, KEPT):
             for no_new_privileges in (False, True): in_child(start)
 """
+MIXED_UIDS = """
+shutil.copy("/bin/grep", "raw")
+os.setxattr("raw", "security.capability", struct.pack("2I12x", 0x2000001, 1))
+def step():
+    libc.setfsuid(1); os.setresuid(*uids); prctl(38, 1)
+    libc.capget(HEADER, sets := ctypes.create_string_buffer(24)); print(uids, sets.raw.hex())
+    capset(0, 0, 0); os.execv("raw", ["raw", "-E", "^(Uid|Gid|Cap)", "/proc/self/status"])
+for uids in ((0, 0, 0), (0, 1, 0), (1, 0, 0), (1, 2, 2)): in_child(step)
+"""
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -110,10 +119,14 @@ def test_after_runcs_set_up_a_program_has_the_kernels_credentials(tmp_path) -> N
     compare_with_the_kernel(tmp_path, f"SEED = 0{START}{RUNC_SET_UP}")
 
 
-def compare_with_the_kernel(tmp_path, code: str) -> None:
+def test_a_thread_whose_uids_differ_has_the_kernels_credentials(tmp_path) -> None:
+    compare_with_the_kernel(tmp_path, f"SEED = 0{START}{MIXED_UIDS}", lines_min=32)
+
+
+def compare_with_the_kernel(tmp_path, code: str, lines_min: int = 600) -> None:
     if os.statvfs(tmp_path).f_flag & os.ST_NOSUID:
         pytest.skip("the temporary directory is mounted with nosuid")
     native = f"{PRELUDE}os.chdir({str(tmp_path)!r})\n{code}"
     expected = run(sys.executable, "-uc", native).strip().splitlines()
-    assert len(expected) >= 600
+    assert len(expected) >= lines_min
     assert Container(tmp_path).run(code).splitlines() == expected

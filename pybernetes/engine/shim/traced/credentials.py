@@ -166,11 +166,20 @@ class Credentials(NamedTuple):
             effective = 0
         elif old.effective != 0 and new.effective == 0:
             effective = permitted
-        elif old.file_system == 0 and new.file_system != 0:
-            effective &= ~FILE_SYSTEM_CAPABILITIES
-        elif old.file_system != 0 and new.file_system == 0:
-            effective |= permitted & FILE_SYSTEM_CAPABILITIES
         return self._replace(uids=new, effective=effective, permitted=permitted, ambient=ambient)
+
+    def with_file_system_gid(self, gid: int) -> Self:
+        return self._replace(gids=self.gids._replace(file_system=gid))
+
+    def with_file_system_uid(self, uid: int) -> Self:
+        """Return the credentials after setfsuid. Capabilities for files come and go with UID 0."""
+        effective = self.effective
+        if not self.secure_bits & SECBIT_NO_SETUID_FIXUP:
+            if self.uids.file_system == 0 and uid != 0:
+                effective &= ~FILE_SYSTEM_CAPABILITIES
+            elif self.uids.file_system != 0 and uid == 0:
+                effective |= self.permitted & FILE_SYSTEM_CAPABILITIES
+        return self._replace(uids=self.uids._replace(file_system=uid), effective=effective)
 
     def after_exec(self, program: ProgramPrivileges) -> Self | None:
         """Return the credentials with which a program starts; None if its exec fails with EPERM.
@@ -199,8 +208,11 @@ class Credentials(NamedTuple):
             permitted = self.bounding | self.inheritable
             is_effective = is_effective or uid == 0
 
-        if self.no_new_privileges:
+        would_gain_capabilities = permitted & ~self.permitted
+        if self.no_new_privileges and would_gain_capabilities:
             permitted &= self.permitted
+            uid = self.uids.real
+            gid = self.gids.real
 
         ambient = 0 if program.capabilities or changes_ids else self.ambient
         permitted |= ambient

@@ -28,10 +28,21 @@ class _IdKind(NamedTuple):
     """The capability that lets a thread take any ID."""
     ids_of: Callable[[Credentials], ThreadIds]
     with_ids: Callable[[Credentials, ThreadIds], Credentials]
+    with_file_system_id: Callable[[Credentials, int], Credentials]
 
 
-UIDS = _IdKind(capability=SETUID, ids_of=attrgetter("uids"), with_ids=Credentials.with_uids)
-GIDS = _IdKind(capability=SETGID, ids_of=attrgetter("gids"), with_ids=Credentials.with_gids)
+UIDS = _IdKind(
+    capability=SETUID,
+    ids_of=attrgetter("uids"),
+    with_ids=Credentials.with_uids,
+    with_file_system_id=Credentials.with_file_system_uid,
+)
+GIDS = _IdKind(
+    capability=SETGID,
+    ids_of=attrgetter("gids"),
+    with_ids=Credentials.with_gids,
+    with_file_system_id=Credentials.with_file_system_gid,
+)
 
 
 def _set_id(kind: _IdKind, thread: Thread) -> Action:
@@ -100,7 +111,7 @@ def _set_file_system_id(kind: _IdKind, thread: Thread) -> Action:
     old = kind.ids_of(thread.credentials)
     is_allowed = new_id in old.held or thread.credentials.has(kind.capability)
     if is_allowed and new_id != NO_ID:
-        thread.credentials = kind.with_ids(thread.credentials, old._replace(file_system=new_id))
+        thread.credentials = kind.with_file_system_id(thread.credentials, new_id)
     return old.file_system
 
 
