@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import sys
 from pathlib import Path
 from typing import Any
@@ -43,6 +44,12 @@ class Container:
             **{"scratch": str(self.scratch), "layers": [str(self.layer)], "mounts": self.mounts},
             **{"files": {}, "ports": f"{directory}/ports", "hostname": "web"},
         }
+
+    def reassemble(self) -> None:
+        """Start again from the layer, after a test has added files to it."""
+        shutil.rmtree(self.scratch)
+        self.scratch.mkdir()
+        layers.assemble([str(self.layer)], str(self.scratch))
 
     def run(self, code: str, container_pid: int = 0) -> str:
         """Return the output of Python code; with a PID, it runs like `kubectl exec`."""

@@ -18,6 +18,7 @@ from typing import Annotated, Final
 
 import msgspec
 
+from pybernetes.linux import sparse_files
 from pybernetes.linux.files import DIRECTORY_FLAGS
 from pybernetes.linux.xattrs import xattr_names
 
@@ -162,20 +163,8 @@ def _xattrs(path: str) -> list[tuple[bytes, bytes]]:
 def _data(file: int, size: int) -> Iterator[Data]:
     """Yield the first `size` bytes of a file, without its holes, and close it."""
     with _opened(file):
-        offset = 0
-        while offset < size:
-            try:
-                offset = os.lseek(file, offset, os.SEEK_DATA)
-                end = min(size, os.lseek(file, offset, os.SEEK_HOLE))
-            except OSError as error:
-                if error.errno != errno.ENXIO:  # ENXIO: there is no more data
-                    raise
-                return
-            while offset < end:
-                if not (content := os.pread(file, min(DATA_BYTES_MAX, end - offset), offset)):
-                    return
-                yield Data(offset, content)
-                offset += len(content)
+        for offset, content in sparse_files.read_data(file, size, chunk_bytes_max=DATA_BYTES_MAX):
+            yield Data(offset, content)
 
 
 def write(directory: Path, records: Iterable[Record], refused: Refused | None = None) -> None:

@@ -33,6 +33,20 @@ found = os.stat("/etc/code.py"); print(oct(found.st_mode), found.st_mtime)
     assert (after.st_mode, after.st_mtime_ns) == (before.st_mode, before.st_mtime_ns)
 
 
+@pytest.mark.parametrize("size", [4 << 20, 64 << 20], ids=["copied at the start", "copied up"])
+def test_a_changed_sparse_file_keeps_its_holes(container: Container, size: int) -> None:
+    with open(container.layer / "lastlog", "wb") as file:
+        file.truncate(size)
+        os.pwrite(file.fileno(), b"old", size // 2)
+    container.reassemble()
+    code = f"""
+file = os.open("/lastlog", os.O_RDWR); os.write(file, b"new")
+print(os.pread(file, 3, 0), os.pread(file, 3, {size // 2}), os.fstat(file).st_size)
+"""
+    assert container.run(code) == f"b'new' b'old' {size}"
+    assert (container.scratch / "root/lastlog").stat().st_blocks * 512 < size // 4
+
+
 def test_new_files_in_dev_are_not_the_hosts(container: Container, tmp_path: Path) -> None:
     names = [f"/dev/{x}{tmp_path.name}" for x in ("", "shm/")]
     code = f"print([open(x, 'w').write('ab') for x in {names}], file=open('/dev/stdout', 'a'))"

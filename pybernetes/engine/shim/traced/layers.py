@@ -10,12 +10,11 @@ No symlink is followed here.
 import errno
 import os
 import re
-import shutil
 import stat
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pybernetes.linux import ownership_records
+from pybernetes.linux import ownership_records, sparse_files
 from pybernetes.linux.ownership_records import EXECUTE_BITS, Ownership
 
 from ...layer_stack import visible_entries
@@ -61,7 +60,7 @@ def assemble(layers: Sequence[str], scratch: str) -> None:
 def link_or_copy(source: str, path: str) -> None:
     """Create a hard link, or a copy where the file system refuses the link. Raises OSError."""
     if not _try_link(source, path):
-        shutil.copy2(source, path)
+        sparse_files.copy_file(source, path)
 
 
 class _Assembler:
@@ -116,7 +115,7 @@ class _Assembler:
         if inode in self._copies:
             link_or_copy(self._copies[inode], path)
         else:
-            shutil.copy2(source.path, path)
+            sparse_files.copy_file(source.path, path)
             self._copies[inode] = path
 
     def copy_directory_metadata(self, directory: _MergedDirectory) -> None:

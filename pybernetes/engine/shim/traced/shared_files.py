@@ -7,7 +7,6 @@ image. The numbers stay valid because the layers are locked while the container 
 import errno
 import fcntl
 import os
-import shutil
 import signal
 import stat
 from array import array
@@ -16,6 +15,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pybernetes.linux import sparse_files
 from pybernetes.primitives.cached import cached_property
 
 from .actions import failure
@@ -100,7 +100,7 @@ class SharedFiles:
         directory_status = os.stat(directory)
         is_open = _may_be_open(host_path)
         partial_copy = self._list_path + b".partial"
-        shutil.copy2(host_path, partial_copy)
+        sparse_files.copy_file(host_path, partial_copy)
         self._was_original_open[os.stat(partial_copy).st_ino] = is_open
         os.rename(partial_copy, host_path)
         os.utime(directory, ns=(directory_status.st_atime_ns, directory_status.st_mtime_ns))
