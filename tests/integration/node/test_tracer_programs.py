@@ -47,6 +47,26 @@ print(os.pread(file, 3, 0), os.pread(file, 3, {size // 2}), os.fstat(file).st_si
     assert (container.scratch / "root/lastlog").stat().st_blocks * 512 < size // 4
 
 
+@pytest.mark.parametrize(
+    "names", [("a", "b", "c"), ("a", "etc/b.py"), ("a.py", "etc/b"), ("a.py", "b.py")], ids=" ".join
+)
+def test_a_write_changes_one_name_of_an_images_hard_link(container: Container, names) -> None:
+    first, *others = names
+    (container.layer / first).write_text("old")
+    for name in others:
+        os.link(container.layer / first, container.layer / name)
+    container.reassemble()
+    code = f"""
+paths = [pathlib.Path(name) for name in {names}]
+print(*[path.stat().st_nlink for path in paths])
+paths[0].write_text("new"); print(*[path.read_text() for path in paths])
+"""
+    link_counts, contents = container.run(code).splitlines()
+    assert link_counts.split() == [str(len(names))] * len(names)
+    assert contents.split() == ["new"] + ["old"] * len(others)
+    assert (container.layer / first).read_text() == "old"
+
+
 def test_new_files_in_dev_are_not_the_hosts(container: Container, tmp_path: Path) -> None:
     names = [f"/dev/{x}{tmp_path.name}" for x in ("", "shm/")]
     code = f"print([open(x, 'w').write('ab') for x in {names}], file=open('/dev/stdout', 'a'))"

@@ -4,6 +4,9 @@ The tracer replaces such a link with a private copy before the container changes
 (`shared_files.py`). But a process that already has the file open would keep reading the layer's.
 So files that may change in place, such as logs, are copied from the start, within a budget.
 
+A file with several names in the image is always linked. As on overlayfs, the names then start as
+one file, and a write changes only the name that it uses.
+
 No symlink is followed here.
 """
 
@@ -71,6 +74,7 @@ class _Assembler:
         """The inode of each file that must be copied before a change, once for each name."""
         self._root = f"{scratch}/root"
         self._budget_bytes = COPY_BUDGET_BYTES
+        self._seen_inodes: set[int] = set()
         self._copies: dict[int, str] = {}
         """The path of each copy, by the inode of its original."""
 
@@ -101,13 +105,28 @@ class _Assembler:
             os.chmod(source, stat.S_IMODE(status.st_mode) | stat.S_IRUSR)
         cost_bytes = max(status.st_size, SMALL_FILE_BYTES)
         is_affordable = cost_bytes <= self._budget_bytes / 2  # no file may use up the budget
-        if is_affordable and _may_change_in_place(image_path, status):
+        is_first_name = status.st_ino not in self._seen_inodes
+        self._seen_inodes.add(status.st_ino)
+        if is_first_name and is_affordable and _may_change_in_place(image_path, status):
             self._budget_bytes -= cost_bytes
             self._copy_once(source, path)
         elif _try_link(source.path, path):
             self.shared_inodes.append(status.st_ino)
+            if status.st_ino in self._copies:
+                self._undo_copy(source)
         else:
             self._copy_once(source, path)
+
+    def _undo_copy(self, source: os.DirEntry[str]) -> None:
+        """Link the first name of a file too, now that a second name has turned up.
+
+        The link count could not tell that earlier, because it includes other containers' links.
+        """
+        inode = source.stat().st_ino
+        first_path = self._copies.pop(inode)
+        os.unlink(first_path)
+        link_or_copy(source.path, first_path)
+        self.shared_inodes.append(inode)
 
     def _copy_once(self, source: os.DirEntry[str], path: str) -> None:
         """Copy a file. Further names of the same file become hard links to that copy."""
