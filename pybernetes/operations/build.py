@@ -23,14 +23,14 @@ from pybernetes.engine.host import (
     container_files,
     directory_locks,
     privileges,
-    recording,
     restrictions,
     user_namespace,
 )
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.engine.images import location
 from pybernetes.engine.images.export import export
-from pybernetes.engine.images.layer_store import ROOT_KIND, LayerStore, kind
-from pybernetes.engine.images.store import Store
+from pybernetes.engine.images.layer_store import LayerStore, is_machine_root
+from pybernetes.engine.images.store import Store, UnpackingStore
 from pybernetes.engine.spec import ROOT, TRACED, USER, Mode
 from pybernetes.linux import mounting, namespaces, ownership_records, users
 from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
@@ -63,10 +63,10 @@ def build_for_cluster(
             images.load_image(spec, str(archive), "")
         return
 
-    async def run(sources: Sources, cache: Cache, mode: Mode) -> None:
+    async def run(sources: Sources, store: UnpackingStore, mode: Mode) -> None:
         assert sources.cluster is not None
-        async with build(request, sources, cache, mode, report) as image:
-            cache.layers.flush()  # or a reboot could discard it, after it has taken the names
+        async with build(request, sources, store, mode, report) as image:
+            store.layers.flush()  # or a reboot could discard it, after it has taken the names
             sources.cluster.add(image)
             sources.cluster.tag(image, names)
         sources.cluster.flush()
@@ -90,12 +90,12 @@ def build_archive(
     for left in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):  # by a killed build
         left.unlink(missing_ok=True)
 
-    async def run(sources: Sources, cache: Cache, mode: Mode) -> None:
-        async with build(request, sources, cache, mode, report) as image:
+    async def run(sources: Sources, store: UnpackingStore, mode: Mode) -> None:
+        async with build(request, sources, store, mode, report) as image:
             with unfinished.open("wb") as file:
-                await export(cache, image, names, file)
+                await export(store, image, names, file)
         unfinished.rename(path)
-        cache.layers.flush()
+        store.layers.flush()
 
     try:
         with _prepared(spec, always_pull=always_pull) as prepared:
@@ -107,7 +107,7 @@ def build_archive(
 @contextmanager
 def _prepared(
     spec: ClusterSpec | None, *, always_pull: bool
-) -> Iterator[tuple[Sources, Cache, Mode]]:
+) -> Iterator[tuple[Sources, UnpackingStore, Mode]]:
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
     is_in_docker = spec is not None and data_dirs.is_in_docker(spec.data_dir)
@@ -119,7 +119,7 @@ def _prepared(
         sources = replace(sources, cluster=store)
     elif spec and runtime in ("docker", "cri"):
         sources = replace(sources, runtime=partial(images.saved_by_runtime, spec, runtime))
-    mode = _enter(spec if sources.cluster else None)
+    mode, owners = _enter(spec if sources.cluster else None)
     with ExitStack() as stack:
         if sources.cluster:
             cache = Cache(sources.cluster.layers)
@@ -132,9 +132,10 @@ def _prepared(
                 f" extended attributes; choose another directory with {location.VARIABLE}"
             )
         cache.layers.flush()  # the layers of a failed build expire only then
-        cache.tidy()  # first, since a killed build or an old cache may have filled the disk
+        store = UnpackingStore(cache.path, owners, borrowed_layers=cache.layers)
+        store.tidy()  # first, since a killed build or an old cache may have filled the disk
         cache.trim_records()
-        yield sources, cache, mode
+        yield sources, store, mode
 
 
 @contextmanager
@@ -155,7 +156,7 @@ def temporary() -> Iterator[Path]:
             container_files.remove(path)
 
 
-def _enter(spec: ClusterSpec | None) -> Mode:
+def _enter(spec: ClusterSpec | None) -> tuple[Mode, OwnerKeeping]:
     """Get the privileges that keep the owners of files; without them, those are recorded."""
     if not privileges.is_root():
         cause = restrictions.restriction(network=False) or host_isolation.user_id_restriction(spec)
@@ -163,12 +164,11 @@ def _enter(spec: ClusterSpec | None) -> Mode:
         if cause := cause or (None if namespaces.succeeds(_enter_users) else UNMAPPED):
             if not restrictions.can_trace():
                 raise ClusterError(f"cannot build without ptrace, because {cause}")
-            recording.cause = cause
-            return TRACED
+            return TRACED, OwnerKeeping(traced_because=cause)
         _enter_users()
     namespaces.unshare(namespaces.MOUNT)  # its mounts end with it
     mounting.change("/", mounting.MS.REC | mounting.MS.SLAVE)
-    return ROOT if kind() == ROOT_KIND else USER
+    return ROOT if is_machine_root() else USER, REAL_OWNERS
 
 
 def _enter_users() -> None:

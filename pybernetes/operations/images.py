@@ -191,7 +191,7 @@ def _store_of(spec: ClusterSpec) -> Store:
     runtime = runtime_of(spec)
     if runtime != "process":
         cache = Cache(LayerStore(location.for_builds() or spec.image_store))
-        size_mb = _space(cache).build_cache_bytes / 1e6 if cache.path.exists() else 0
+        size_mb = _space(cache.base_images).build_cache_bytes / 1e6 if cache.path.exists() else 0
         note = f". The build cache has {size_mb:.1f} MB, which `pybernetes images prune` frees"
         raise ClusterError(
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"

@@ -21,8 +21,9 @@ from tempfile import mkdtemp
 import uvloop
 
 from pybernetes.engine.core.references import parse
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images.pull import Puller
-from pybernetes.engine.images.store import Store
+from pybernetes.engine.images.store import UnpackingStore
 from tests.support.image_layers import Entry, image, layer
 from tests.support.image_registry import ImageRegistry
 
@@ -62,14 +63,14 @@ def serve(pipe: Connection) -> None:
         pipe.recv()
 
 
-async def pull(store: Store, name: str) -> None:
+async def pull(store: UnpackingStore, name: str) -> None:
     await Puller(store, platform.machine()).pull(parse(name), ())
 
 
 def pybernetes_pull_s(name: str) -> float:
     """Return the seconds that Pybernetes takes to pull into an empty image store."""
     directory = Path(mkdtemp())
-    store = Store(directory / "images")
+    store = UnpackingStore(directory / "images", REAL_OWNERS)
     store.open()
     started = time.monotonic()
     uvloop.run(pull(store, name))

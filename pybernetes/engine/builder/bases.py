@@ -14,12 +14,10 @@ from pybernetes.uninterrupted import in_thread
 from ..core.logins import Login
 from ..core.manifests import ImageError
 from ..core.references import Reference, parse
-from ..host import recording
 from ..images import archives
 from ..images.layer_store import is_recorded
 from ..images.layers import ensure_real
-from ..images.store import DamagedImage, Store, StoredImage, is_outdated
-from .cache import Cache
+from ..images.store import DamagedImage, Store, StoredImage, UnpackingStore
 
 Saved = tuple[str, Callable[[Path], object]]
 """The ID of an image, and a function that writes it as an archive."""
@@ -43,7 +41,7 @@ class Bases:
     """The base images of one build, whose layers stay locked until `locks` is closed."""
 
     sources: Sources
-    cache: Cache
+    store: UnpackingStore
     locks: ExitStack
     say: Callable[[str], None]
 
@@ -59,9 +57,9 @@ class Bases:
         ours = go_architecture(platform.machine())
         if (theirs := fields(image.document).get("architecture") or ours) != ours:
             raise ImageError(f"{name} is for {theirs}, and other architectures are not supported")
-        if is_recorded(self.cache.layer(image.layers[0])) and not recording.is_on():
-            return replace(image, layers=await ensure_real(self.cache, image.layers, self.locks))
-        if any(is_outdated(replace(image, layers=(each,))) for each in image.layers):
+        if is_recorded(self.store.layer(image.layers[0])) and not self.store.owners.are_recorded:
+            return replace(image, layers=await ensure_real(self.store, image.layers, self.locks))
+        if any(self.store.is_outdated(each) for each in image.layers):
             self.say(
                 f"warning: {name} was not loaded by this kind of build, and may lack its owners"
             )
@@ -76,29 +74,33 @@ class Bases:
             return own
         if self.sources.runtime and (saved := await in_thread(self.sources.runtime, name)):
             return await self._imported(*saved)
-        return await self._current(self.cache.find(name)) or await self._current(own)
+        return await self._current(self.store.find(name)) or await self._current(own)
 
     async def _current(self, image: StoredImage | None) -> StoredImage | None:
-        return await self._held(image) if image and not is_outdated(image) else None
+        return (
+            await self._held(image)
+            if image and not self.store.is_outdated(image.layers[0])
+            else None
+        )
 
     async def _held(self, image: StoredImage | None) -> StoredImage | None:
         if image is None:
             return None
         with suppress(DamagedImage):
-            if await in_thread(self.cache.hold_all, image, self.locks):
-                self.cache.use(image)
+            if await in_thread(self.store.hold_all, image, self.locks):
+                self.store.use(image)
                 return image
         return None
 
     async def _imported(self, id: str, save: Callable[[Path], object]) -> StoredImage | None:
         name = str(parse(f"imported:{id.partition(':')[2]}"))
-        if image := await self._current(self.cache.find(name)):
+        if image := await self._current(self.store.find(name)):
             return image
         self.say("copying it from the cluster's runtime")
-        with self.cache.layers.temporary() as (directory, _):
+        with self.store.layers.temporary() as (directory, _):
             await in_thread(save, archive := directory / "image.tar")
-            await archives.load(self.cache, archive, platform.machine(), name)
-        return await self._held(self.cache.find(name))
+            await archives.load(self.store, archive, platform.machine(), name)
+        return await self._held(self.store.find(name))
 
     async def _pull(self, reference: Reference) -> StoredImage:
         from ..images.docker_login import DockerLogin
@@ -110,5 +112,5 @@ class Bases:
             logins, problem = await DockerLogin(self.sources.docker_login).find(reference)
             if problem:
                 self.say(f"warning: pulling without a login: {problem}")
-        puller = Puller(self.cache, platform.machine(), self.sources.insecure, self.sources.mirrors)
+        puller = Puller(self.store, platform.machine(), self.sources.insecure, self.sources.mirrors)
         return await puller.pull(reference, logins)

@@ -20,7 +20,7 @@ from ..client import Engine
 from ..core import manifests
 from ..core.manifests import ImageError
 from ..images import layers
-from ..images.store import EMPTY_LAYER, StoredImage
+from ..images.store import EMPTY_LAYER, StoredImage, UnpackingStore
 from ..spec import Mode, StartError
 from .bases import Bases, Sources
 from .cache import Cache
@@ -75,7 +75,11 @@ class Built:
 
 @asynccontextmanager
 async def build(
-    request: Request, sources: Sources, cache: Cache, mode: Mode, report: Callable[[str], None]
+    request: Request,
+    sources: Sources,
+    store: UnpackingStore,
+    mode: Mode,
+    report: Callable[[str], None],
 ) -> AsyncIterator[StoredImage]:
     """Yield the image, whose layers are locked during the block. Raises BuildError."""
 
@@ -83,28 +87,31 @@ async def build(
         report(f"  {line}")
 
     proxies = {k: v for k, v in {**os.environ, **request.arguments}.items() if k in PROXIES}
+    cache = Cache(store.layers)
     hidden = (cache.layers.path, *request.hidden)
     with ExitStack() as locks:
-        await layers.ensure_empty(cache, locks)
+        await layers.ensure_empty(store, locks)
         engine = Engine(cache.path, stderr=subprocess.DEVNULL)  # its one warning is for pods
         try:
             runner = Runner(
                 engine=engine,
                 mode=mode,
                 cache=cache,
+                store=store,
                 secrets=request.secrets,
                 proxies=proxies,
                 say=say,
             )
             layering = Layering(
                 cache=cache,
+                store=store,
                 context=partial(of_context, request.context, request.ignored, hidden),
                 runner=runner,
                 locks=locks,
                 uses_cache=request.uses_cache,
                 say=say,
             )
-            builder = _Builder(request, Bases(sources, cache, locks, say), layering, report)
+            builder = _Builder(request, Bases(sources, store, locks, say), layering, report)
             built = await builder.target()
         finally:
             await engine.close()

@@ -30,25 +30,24 @@ def key_of(*parts: object) -> str:
     return hashlib.sha256(ascii(parts).encode()).hexdigest()
 
 
-class Cache(Store):
+class Cache:
     """The steps, base images and cache mounts of all builds on a layer store."""
 
     def __init__(self, layers: LayerStore) -> None:
-        self.path, self.layers = layers.path / BUILDS, layers
+        self.path = layers.path / BUILDS
+        self.layers = layers
+        self.base_images = Store(self.path, borrowed_layers=layers)
 
-    def open(self, *, may_share: bool = True) -> None:
+    def open(self) -> None:
         self.layers.open()
         for name in ("images", "names", "steps", "mounts"):
             (self.path / name).mkdir(parents=True, exist_ok=True)
-
-    def keep_layers(self) -> None:
-        """Its images keep none."""
 
     def find_step(self, key: str, locks: ExitStack) -> dict[str, Any] | None:
         """Return the record of a step, and lock its layer, if that is intact; this may be slow."""
         if not (record := read_record(path := self.path / "steps" / f"{key}.json")):
             return None
-        if (lock := self.hold(name := record["layers"][0])) is None:
+        if (lock := self.base_images.hold(name := record["layers"][0])) is None:
             return None
         locks.callback(os.close, lock)
         with suppress(FileNotFoundError):
@@ -97,4 +96,4 @@ class Cache(Store):
             if len(steps) > steps_max:
                 for path in sorted(steps, key=os.path.getmtime, reverse=True)[steps_max:]:
                     path.unlink()
-        self.forget_incomplete()
+        self.base_images.forget_incomplete()

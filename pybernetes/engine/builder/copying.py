@@ -26,7 +26,8 @@ from isal.isal_zlib import error as IsalError
 from pybernetes.linux import ownership_records
 from pybernetes.linux.xattrs import xattr_names
 
-from ..host import recording, tree_stream
+from ..host import tree_stream
+from ..host.owner_keeping import OwnerKeeping
 from ..images.layers import Pieces
 from ..images.pack import TYPES
 from ..images.unpack import CHUNK, OVERLAY_XATTRS, XATTR, decompress
@@ -160,7 +161,7 @@ class Copier:
         if (old := self._get(to)) and old.is_directory != file.is_directory:
             new, there = ("symlink" if x.target else KINDS[x.is_directory] for x in (file, old))
             raise ValueError(f"{path[1:]} is a {new}, but {to} is a {there} in the image")
-        info = _header(file.hosts[0], found, has_owner=tree.has_owners)
+        info = _header(file.hosts[0], found, owners=tree.owners)
         self._placed(info, to, file.target, self._step.mode)
         is_linked = info.isreg() and found.st_nlink > 1
         if is_linked and (first := linked.setdefault((found.st_dev, found.st_ino), to)) != to:
@@ -227,7 +228,9 @@ class Copier:
 
     def _inherited_group(self, path: str) -> int | None:
         if path and path not in self._groups and (file := self._get(path)):
-            return _passed_on(_header(file.hosts[0], os.lstat(file.hosts[0]), has_owner=True))
+            return _passed_on(
+                _header(file.hosts[0], os.lstat(file.hosts[0]), owners=self._image.owners)
+            )
         return self._groups.get(path)
 
     def _target(self, name: str) -> str:
@@ -291,12 +294,12 @@ def _owner(step: Copy, image: Tree) -> tuple[int, int] | None:
     return parse_id(uid), parse_id(row(group, "/etc/group")[2] if group else gid)
 
 
-def _header(host: str, found: os.stat_result, *, has_owner: bool) -> TarInfo:
+def _header(host: str, found: os.stat_result, *, owners: OwnerKeeping | None) -> TarInfo:
     info, mode = TarInfo(), found.st_mode
-    is_recorded = has_owner and recording.is_on()
+    is_recorded = owners and owners.are_recorded
     if is_recorded and (record := ownership_records.read(host, mode)):
         info.uid, info.gid, mode = record
-    elif has_owner and not is_recorded:
+    elif owners and not is_recorded:
         info.uid, info.gid = found.st_uid, found.st_gid
     info.type, info.mode, info.mtime = TYPES[stat.S_IFMT(mode)], mode & 0o7777, int(found.st_mtime)
     info.size = found.st_size * info.isreg()

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from ..host.owner_keeping import OwnerKeeping
 from ..images.unpack import LINKS_MAX
 from ..layer_stack import visible_entries
 from .core.patterns import IgnoreRules, Pattern, clean_path, has_wildcard
@@ -31,10 +32,10 @@ Lookup = Callable[[str], File | None]
 class Tree:
     """Files by their paths."""
 
-    def __init__(self, root: File, listing: Listing, *, has_owners: bool) -> None:
+    def __init__(self, root: File, listing: Listing, *, owners: OwnerKeeping | None) -> None:
         self._root, self._listing = root, listing
-        self.has_owners = has_owners
-        """Otherwise, all of its files count as root's."""
+        self.owners = owners
+        """With None, all of its files count as root's."""
         self._listed: dict[int, tuple[str, Mapping[str, File]]] = {}
         """The latest directory of each depth, which is all that a walk needs."""
 
@@ -65,7 +66,7 @@ class Tree:
             listed = self._listing(path, directory).items()
             return ((name, each) for name, each in listed if is_kept(f"{path}/{name}", each))
 
-        return Tree(self._root, lambda *at: dict(kept(*at)), has_owners=self.has_owners)
+        return Tree(self._root, lambda *at: dict(kept(*at)), owners=self.owners)
 
     def matching(self, text: str) -> list[str]:
         """Return the paths that a source of COPY names. Raises ValueError."""
@@ -82,7 +83,7 @@ class Tree:
     def require(self, path: str) -> tuple[str, File]:
         """Return a file and its resolved path. Raises ValueError if it is missing."""
         if (file := self.get(resolved := resolve(path, self.get))) is None:
-            where = "stage or image" if self.has_owners else "context, or .dockerignore excludes it"
+            where = "stage or image" if self.owners else "context, or .dockerignore excludes it"
             raise ValueError(f"{path[1:]} is not in the {where}")
         return resolved, file
 
@@ -103,14 +104,14 @@ def of_context(directory: Path, rules: IgnoreRules, hidden: Sequence[Path]) -> T
         with os.scandir(file.hosts[0]) as entries:
             return {each.name: _file([each]) for each in entries if each.path not in skipped}
 
-    return Tree(File([os.path.realpath(directory)], True), listing, has_owners=False).without(rules)
+    return Tree(File([os.path.realpath(directory)], True), listing, owners=None).without(rules)
 
 
-def of_layers(layers: Sequence[Path]) -> Tree:
+def of_layers(layers: Sequence[Path], owners: OwnerKeeping) -> Tree:
     def listing(_path: str, file: File) -> dict[str, File]:
         return {name: _file(entries) for name, entries in visible_entries(file.hosts).items()}
 
-    return Tree(File([*map(str, layers)], True), listing, has_owners=True)
+    return Tree(File([*map(str, layers)], True), listing, owners=owners)
 
 
 def _file(entries: Sequence[os.DirEntry[str]]) -> File:

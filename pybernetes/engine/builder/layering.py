@@ -15,8 +15,8 @@ from pybernetes.uninterrupted import in_thread
 from ..core.manifests import Blob, check_layer_count, digest_of
 from ..host import usage
 from ..images import layers
-from ..images.pack import packed
-from ..images.store import EMPTY_LAYER, layer_name
+from ..images.pack import pack_layer
+from ..images.store import EMPTY_LAYER, UnpackingStore
 from .cache import Cache, key_of
 from .copying import Copier
 from .core.mounts import RunMount
@@ -56,6 +56,7 @@ class Layering:
     """
 
     cache: Cache
+    store: UnpackingStore
     context: Callable[[], Tree]
     """Lists it anew, because the user may edit it during a slow step."""
     runner: Runner
@@ -72,17 +73,19 @@ class Layering:
                 return None
         # If the arguments identify the sources, a hit need not read them.
         is_known = bool(step.checksum) if step.urls else bool(origin or not step.sources)
-        known_key = _key(below, step, origin and origin.names)
+        known_key = self._key(below, step, origin and origin.names)
         if is_known and (record := await self._find(known_key)):
             return record
         with ExitStack() as stack:
             downloads = await self._download(step, stack)
             source = self._tree(origin) if origin else self.context()
             digest = await self._digest(Copier(step, source, image, downloads))
-            if not (record := await self._find(_key(below, digest))):
+            if not (record := await self._find(self._key(below, digest))):
                 copier = Copier(step, source, image, downloads)
                 record = await self._create(copier.tar(), below)
-                self.cache.add_step(_key(below, copier.digest), record)  # a file may have changed
+                self.cache.add_step(
+                    self._key(below, copier.digest), record
+                )  # a file may have changed
         if is_known:
             self.cache.add_step(known_key, record)
         return record
@@ -92,11 +95,16 @@ class Layering:
 
         def copier_of(mount: RunMount) -> Copier:
             source = self._tree(origins[mount.origin]) if mount.origin else self.context()
-            return Copier(Copy(destination=BOUND), source, of_layers(()), whole=mount.source or "/")
+            return Copier(
+                Copy(destination=BOUND),
+                source,
+                of_layers((), self.store.owners),
+                whole=mount.source or "/",
+            )
 
         def key_with(digests: list[str]) -> str:
             env = sorted(step.env.items())
-            return _key(
+            return self._key(
                 below, replace(step, env={}), env, [x.names for x in origins.values()], digests
             )
 
@@ -108,17 +116,22 @@ class Layering:
             bound, digests = dict[RunMount, Path](), []
             for number, each in enumerate(binds):
                 (copy := directory / f"bind-{number}").mkdir()
-                await layers.unpack(copy, lock, layers.streamed((copier := copier_of(each)).tar()))
+                await layers.unpack(
+                    copy,
+                    lock,
+                    layers.streamed((copier := copier_of(each)).tar()),
+                    self.store.owners,
+                )
                 bound[each] = copy / BOUND[1:]
                 digests += [] if each.origin else [copier.digest]
-            paths = [*map(self.cache.layer, below.names or (EMPTY_LAYER,))]
+            paths = [*map(self.store.layer, below.names or (EMPTY_LAYER,))]
             changes = await self.runner.run(step, paths, directory, bound)
             record = await self._adopt(changes, below)
         self.cache.add_step(key_with(digests), record)
         return record
 
     def _tree(self, files: Files) -> Tree:
-        return of_layers([*map(self.cache.layer, files.names or (EMPTY_LAYER,))])
+        return of_layers([*map(self.store.layer, files.names or (EMPTY_LAYER,))], self.store.owners)
 
     async def _find(self, key: str) -> Record | None:
         record = await in_thread(self.cache.find_step, key, self.locks) if self.uses_cache else None
@@ -133,16 +146,16 @@ class Layering:
         return copier.digest
 
     async def _create(self, tar: layers.Pieces, below: Files) -> Record:
-        return _record(*await layers.create(self.cache, tar, below.names, self.locks))
+        return _record(*await layers.create(self.store, tar, below.names, self.locks))
 
     async def _adopt(self, changes: Path, below: Files) -> Record:
         """Its diff ID is random, which saves reading every file. An archive gets real digests."""
         if not _is_on_same_device(changes, self.cache.path):
-            return await self._create(packed(changes), below)
+            return await self._create(pack_layer(changes, self.store.owners), below)
         if shutil.disk_usage(changes).free < layers.FREE_BYTES_MIN:
             raise ValueError("not enough disk space for the layer")
         blob = Blob(digest_of(os.urandom(32)), (await in_thread(usage.of_directory, changes)).bytes)
-        name = await layers.adopt(self.cache, changes, below.names, blob.digest, self.locks)
+        name = await layers.adopt(self.store, changes, below.names, blob.digest, self.locks)
         return _record(name, blob)
 
     async def _download(self, step: Copy, stack: ExitStack) -> dict[str, str]:
@@ -155,9 +168,8 @@ class Layering:
             files[url] = str(path)
         return files
 
-
-def _key(below: Files, *parts: object) -> str:
-    return key_of(FORMAT, layer_name("-"), below.names, *parts)
+    def _key(self, below: Files, *parts: object) -> str:
+        return key_of(FORMAT, self.store.layer_name("-"), below.names, *parts)
 
 
 def _record(layer: str, blob: Blob) -> Record:

@@ -20,9 +20,10 @@ from pybernetes.uninterrupted import finish, in_thread
 from .. import spec
 from ..client import Engine
 from ..container import Container
-from ..host import container_files, directory_locks, recording, tree_stream, user_namespace
+from ..host import container_files, directory_locks, tree_stream, user_namespace
+from ..host.owner_keeping import OwnerKeeping
 from ..images.layers import POLL_INTERVAL_S
-from ..images.store import layer_name
+from ..images.store import UnpackingStore
 from ..layer_stack import WHITEOUT
 from ..logs import CHUNK_BYTES, POLL_S, LogReader
 from ..shim.root import overlay_options
@@ -46,6 +47,7 @@ class Runner:
     engine: Engine
     mode: spec.Mode
     cache: Cache
+    store: UnpackingStore
     secrets: Mapping[str, bytes]
     proxies: Mapping[str, str]
     say: Callable[[str], None]
@@ -77,14 +79,14 @@ class Runner:
 
         `directory` is for all its files, and `bound` has the copies that bind mounts show.
         """
-        image = of_layers(layers)
-        if why := recording.cause:
+        image = of_layers(layers, self.store.owners)
+        if why := self.store.owners.traced_because:
             self.say_once(f"warning: RUN is not isolated from your files, because {why.cause}")
         with ExitStack() as stack:
             mounts = await self._mounts(step, directory, bound, stack)
             missing = {x for each in mounts for x in _missing(each.target, image)}
             (shm := directory / "shm").mkdir()
-            _own(shm, 0, 0, 0o1777)
+            _own(self.store.owners, shm, 0, 0, 0o1777)
             variables = {
                 each.variable: os.fsdecode(self.secrets.get(each.id, b""))
                 for each in step.mounts
@@ -125,7 +127,7 @@ class Runner:
         mounts = []
         for number, (target, text) in enumerate(texts.items()):
             (path := directory / f"file-{number}").write_bytes(os.fsencode(text))
-            _own(path, 0, 0, 0o755 if text is step.script else 0o644)
+            _own(self.store.owners, path, 0, 0, 0o755 if text is step.script else 0o644)
             mounts.append(spec.Mount(str(path), target, read_only=True))
         caches = await self._caches(step.mounts, stack)
         for number, each in enumerate(step.mounts):
@@ -138,7 +140,7 @@ class Runner:
                 if not (each.target and each.id in self.secrets):
                     continue
                 path.write_bytes(self.secrets[each.id])
-                _own(path, each.uid, each.gid, each.mode)
+                _own(self.store.owners, path, each.uid, each.gid, each.mode)
             mounts.append(spec.Mount(str(path), each.target, read_only=each.is_read_only))
         return mounts
 
@@ -149,12 +151,12 @@ class Runner:
             stack.callback(unmount, path)
         elif size:
             self.say_once("warning: under the tracer, a tmpfs is a directory without a size limit")
-        _own(path, 0, 0, 0o1777)
+        _own(self.store.owners, path, 0, 0, 0o1777)
 
     async def _caches(self, mounts: Sequence[RunMount], stack: ExitStack) -> dict[RunMount, Path]:
         """Lock the directories of cache mounts, in an order in which builds cannot deadlock."""
         paths = {
-            x: self.cache.mount(key_of(layer_name("-"), x.id, x.uid, x.gid, x.mode))
+            x: self.cache.mount(key_of(self.store.layer_name("-"), x.id, x.uid, x.gid, x.mode))
             for x in mounts
             if x.type == "cache"
         }
@@ -176,7 +178,7 @@ class Runner:
         if not path.exists():
             with self.cache.layers.temporary() as (directory, _):
                 ((new := directory / "new") / "files").mkdir(parents=True)
-                _own(new / "files", wanted.uid, wanted.gid, wanted.mode)
+                _own(self.store.owners, new / "files", wanted.uid, wanted.gid, wanted.mode)
                 with self.cache.layers.exclusive():
                     if not path.exists():
                         new.rename(path)
@@ -244,8 +246,8 @@ def _missing(target: str, image: Tree) -> Iterator[str]:
         path = path.rpartition("/")[0]
 
 
-def _own(path: Path, uid: int, gid: int, mode: int) -> None:
-    if recording.is_on():
+def _own(owners: OwnerKeeping, path: Path, uid: int, gid: int, mode: int) -> None:
+    if owners.are_recorded:
         ownership_records.write(path, Ownership(uid, gid, stat.S_IFMT(path.stat().st_mode) | mode))
     else:
         os.chown(path, user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))

@@ -17,7 +17,8 @@ from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership, can_have
 from pybernetes.linux.users import ID_MAX, Ids
 from pybernetes.linux.xattrs import xattr_names
 
-from . import container_files, directory_locks, privileges, recording, user_namespace, volume_owners
+from . import container_files, directory_locks, privileges, user_namespace, volume_owners
+from .owner_keeping import OwnerKeeping
 from .recorded_stream import CAPABILITY
 
 OPEN: Final = 0o777
@@ -36,9 +37,9 @@ def mark(volume: Path) -> None:
     sync_directory(directory)
 
 
-def adapt(volume: Path) -> None:
+def adapt(volume: Path, owners: OwnerKeeping) -> None:
     """Prepare a provisioned PV for this node's containers; this may be slow. Raises OSError."""
-    if recording.is_on():
+    if owners.are_recorded:
         if not marker(volume).exists() and not any(_may_have_record(*x) for x in _files(volume)):
             mark(volume)
         is_open = (info := volume.stat()).st_mode & OPEN == OPEN and info.st_uid == os.geteuid()

@@ -9,11 +9,11 @@ from pybernetes.uninterrupted import in_thread
 from ..core import manifests
 from ..core.manifests import Manifest
 from .layers import Content, ensure
-from .store import Store, StoredImage
+from .store import StoredImage, UnpackingStore
 
 
 async def add_image(
-    store: Store,
+    store: UnpackingStore,
     manifest: Manifest,
     config: Any,
     names: Sequence[str],

@@ -19,7 +19,7 @@ from ..core import manifests
 from ..core.manifests import Blob, ImageError, Manifest
 from ..core.references import parse
 from .add import add_image
-from .store import Store
+from .store import UnpackingStore
 from .unpack import CHUNK, decompress
 
 DOCKER, OCI = "manifest.json", "index.json"
@@ -107,7 +107,7 @@ class Archive:
             return file.seek(0, 2)
 
 
-async def load(store: Store, path: Path, machine: str, name: str = "") -> list[str]:
+async def load(store: UnpackingStore, path: Path, machine: str, name: str = "") -> list[str]:
     """Load an archive's images into the store; return their names. Raises ImageError.
 
     `name` overrides the name of a single-image archive.

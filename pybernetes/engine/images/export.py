@@ -13,13 +13,15 @@ from typing import IO, Any
 
 from .archives import DOCKER, FULL_NAME, OCI, SHORT_NAME
 from .layers import Pieces, streamed
-from .pack import packed
-from .store import EMPTY_LAYER, Store, StoredImage
+from .pack import pack_layer
+from .store import EMPTY_LAYER, StoredImage, UnpackingStore
 
 TYPE = "application/vnd.oci.image."
 
 
-async def export(store: Store, image: StoredImage, names: Sequence[str], file: IO[bytes]) -> None:
+async def export(
+    store: UnpackingStore, image: StoredImage, names: Sequence[str], file: IO[bytes]
+) -> None:
     """Write an image whose layers are locked to a seekable file. Raises OSError."""
     written: set[str] = set()
 
@@ -43,7 +45,7 @@ async def export(store: Store, image: StoredImage, names: Sequence[str], file: I
         return {"mediaType": TYPE + kind, "digest": f"sha256:{digest.hexdigest()}", "size": size}
 
     directories = (store.layer(each) for each in reversed(image.layers) if each != EMPTY_LAYER)
-    layers = [await add(packed(each), "layer.v1.tar") for each in directories]
+    layers = [await add(pack_layer(each, store.owners), "layer.v1.tar") for each in directories]
     rootfs = {"type": "layers", "diff_ids": [each["digest"] for each in layers]}
     config = await add(_json({**image.document, "rootfs": rootfs}), "config.v1+json")
     head = {"schemaVersion": 2, "mediaType": f"{TYPE}manifest.v1+json"}

@@ -32,7 +32,8 @@ from pybernetes.linux.xattrs import xattr_names
 from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
-from ..host import container_files, directory_locks, privileges, recording, usage
+from ..host import container_files, directory_locks, privileges, usage
+from ..host.owner_keeping import OwnerKeeping
 from . import seals
 from .seals import Seal
 
@@ -61,16 +62,16 @@ def surplus_layers(layers: Iterable[CachedLayer], bytes_max: int) -> set[str]:
     return {each.name for each, total in zip(ordered, totals, strict=True) if total > bytes_max}
 
 
-def kind() -> str:
-    """Return the first letter of the layers that this process unpacks.
+def kind(owners: OwnerKeeping) -> str:
+    """Return the first letter of the layers that this process unpacks."""
+    if is_machine_root():
+        return ROOT_KIND
+    return TRACED_KIND if owners.are_recorded else USER_KIND
 
-    Only the machine's root can give them their owners, devices and `trusted` xattrs. For the
-    tracer, owners are recorded.
-    """
-    if not privileges.is_host_root():
-        return TRACED_KIND if recording.is_on() else USER_KIND
-    is_real = users.last_ids().uid == users.ID_MAX
-    return ROOT_KIND if is_real else USER_KIND
+
+def is_machine_root() -> bool:
+    """Return whether this process can give layers every owner, devices and `trusted` xattrs."""
+    return privileges.is_host_root() and users.last_ids().uid == users.ID_MAX
 
 
 def is_recorded(layer: Path) -> bool:
@@ -163,7 +164,7 @@ class LayerStore:
 
     def finish(self, layer: str, descriptor: int) -> None:
         """Seal a layer and move it into place, keeping a shared lock on it; this may be slow."""
-        seal = seals.compute(descriptor, mirror=kind() == ROOT_KIND)
+        seal = seals.compute(descriptor, mirror=is_machine_root())
         fcntl.flock(descriptor, directory_locks.SHARED)
         with self.exclusive():
             self._write_seal(layer, seal)
@@ -349,7 +350,7 @@ def _is_from_0_3(layer: str) -> bool:
 
 def _is_final(seal: Seal | None) -> bool:
     """Return whether this process needs no `mirror` to read a layer."""
-    return bool(seal and seal.is_mirrored) or kind() != ROOT_KIND
+    return bool(seal and seal.is_mirrored) or not is_machine_root()
 
 
 def records(directory: Path) -> Iterator[dict[str, Any]]:

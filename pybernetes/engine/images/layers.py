@@ -23,10 +23,10 @@ from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, ImageError, digest_of, layer_names
-from ..host import recording
 from ..host.container_files import run_as_root
-from .pack import packed
-from .store import EMPTY_LAYER, Store, layer_name
+from ..host.owner_keeping import OwnerKeeping
+from .pack import pack_layer
+from .store import EMPTY_LAYER, Store, UnpackingStore
 
 UNPACK = f"""import sys; sys.path += sys.argv[4:]
 from {__package__}.unpack import main; sys.exit(main(*sys.argv[1:4]))"""
@@ -59,7 +59,11 @@ class Layer:
 
 
 async def ensure(
-    store: Store, blobs: Sequence[Blob], diff_ids: Sequence[str], content: Content, locks: ExitStack
+    store: UnpackingStore,
+    blobs: Sequence[Blob],
+    diff_ids: Sequence[str],
+    content: Content,
+    locks: ExitStack,
 ) -> tuple[str, ...]:
     """Ensure that all layers are in the store; return their names, topmost first.
 
@@ -67,7 +71,7 @@ async def ensure(
     """
     if not blobs:
         return await ensure_empty(store, locks)
-    names = tuple(map(layer_name, layer_names(diff_ids)))
+    names = tuple(map(store.layer_name, layer_names(diff_ids)))
     semaphore = asyncio.Semaphore(DOWNLOADS)
     last: asyncio.Task[None] | None = None
     try:
@@ -97,35 +101,39 @@ async def ensure_copy(store: Store, layer: str, owner: Ids, locks: ExitStack) ->
     return store.layer(name)
 
 
-async def ensure_real(store: Store, names: Sequence[str], locks: ExitStack) -> tuple[str, ...]:
+async def ensure_real(
+    store: UnpackingStore, names: Sequence[str], locks: ExitStack
+) -> tuple[str, ...]:
     """Like `ensure`, for copies of locked layers with records, in which those are applied.
 
     The copies get names of their own, because they lack devices and the owners of symlinks.
     """
 
     def content(blob: Blob) -> AsyncGenerator[bytes, None]:
-        return streamed(packed(store.layer(blob.digest)))
+        return streamed(pack_layer(store.layer(blob.digest), store.owners))
 
     ids = [f"recorded-{digest_of(each.encode())}" for each in reversed(names)]
     return await ensure(store, [Blob(each, 0) for each in reversed(names)], ids, content, locks)
 
 
 async def create(
-    store: Store, tar: Pieces, lower: Sequence[str], locks: ExitStack
+    store: UnpackingStore, tar: Pieces, lower: Sequence[str], locks: ExitStack
 ) -> tuple[str, Blob]:
     """Store a new layer on top of an image's; return its name, and its digest and size.
 
     It stays locked until `locks` is closed. Raises ImageError.
     """
     with store.layers.temporary() as (unpacked, lock):
-        report = await unpack(unpacked, lock, streamed(tar))
-        await in_thread(_inherit_all, unpacked, [*map(store.layer, lower)], report["implied"])
+        report = await unpack(unpacked, lock, streamed(tar), store.owners)
+        await in_thread(
+            _inherit_all, unpacked, [*map(store.layer, lower)], report["implied"], store.owners
+        )
         name = await adopt(store, unpacked, lower, report["diff_id"], locks)
     return name, Blob(report["diff_id"], report["size"])
 
 
 async def adopt(
-    store: Store, files: Path, lower: Sequence[str], diff_id: str, locks: ExitStack
+    store: UnpackingStore, files: Path, lower: Sequence[str], diff_id: str, locks: ExitStack
 ) -> str:
     """Like `create`, but move the layer's files from a directory; return its name."""
 
@@ -136,7 +144,8 @@ async def adopt(
             (files / each).rename(directory / each)
 
     # By the lower layers' names, not their diff IDs: it inherits owners, which some kinds lack.
-    await _ensure_layer(store, name := layer_name(layer_names([*lower, diff_id])[-1]), fill, locks)
+    name = store.layer_name(layer_names([*lower, diff_id])[-1])
+    await _ensure_layer(store, name, fill, locks)
     return name
 
 
@@ -155,7 +164,7 @@ async def streamed(pieces: Pieces) -> AsyncGenerator[bytes, None]:
 
 
 async def _fill(
-    store: Store,
+    store: UnpackingStore,
     layer: Layer,
     content: Content,
     semaphore: asyncio.Semaphore,
@@ -165,7 +174,9 @@ async def _fill(
 ) -> None:
     """Unpack a layer, and complete it after the one `below`."""
     async with semaphore:
-        report = await unpack(directory, lock, content(layer.blob), f"layer {layer.blob.digest}: ")
+        report = await unpack(
+            directory, lock, content(layer.blob), store.owners, f"layer {layer.blob.digest}: "
+        )
     for expected, key in ((layer.blob.digest, "digest"), (layer.diff_id, "diff_id")):
         if expected.startswith("sha256:") and expected != report[key]:
             raise ImageError(f"layer {expected} has the wrong digest {report[key]}")
@@ -173,7 +184,7 @@ async def _fill(
         await asyncio.wait([below])
         below.result()
     lower = [store.layer(name) for name in layer.lower_layers]
-    await in_thread(_inherit_all, directory, lower, report["implied"])
+    await in_thread(_inherit_all, directory, lower, report["implied"], store.owners)
 
 
 async def _ensure_layer(
@@ -209,7 +220,11 @@ async def _ensure_layer(
 
 
 async def unpack(
-    directory: Path, lock: int, tar: AsyncGenerator[bytes, None], prefix: str = ""
+    directory: Path,
+    lock: int,
+    tar: AsyncGenerator[bytes, None],
+    owners: OwnerKeeping,
+    prefix: str = "",
 ) -> dict[str, Any]:
     """Unpack a layer while it arrives; return the unpacker's report. `prefix` is for errors.
 
@@ -222,7 +237,7 @@ async def unpack(
         with child_socket:
             child = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-I", "-S", "-c", UNPACK, str(directory), str(bytes_max)),
-                "records" if recording.is_on() else "",
+                "records" if owners.are_recorded else "",
                 *_packages(),
                 stdin=child_socket.fileno(),
                 stdout=asyncio.subprocess.PIPE,
@@ -258,18 +273,20 @@ def _packages() -> tuple[str, ...]:
     return tuple(dict.fromkeys(paths))
 
 
-def _inherit_all(top: Path, below: Sequence[Path], implied: Sequence[str]) -> None:
+def _inherit_all(
+    top: Path, below: Sequence[Path], implied: Sequence[str], owners: OwnerKeeping
+) -> None:
     """Copy owner and mode from lower layers to a layer's implicit directories.
 
     Otherwise /tmp, for example, would be writable only by root.
     """
     for path in implied:
         for lower in below:
-            if _inherit(top, lower, path.split("/")[1:]):
+            if _inherit(top, lower, path.split("/")[1:], owners):
                 break
 
 
-def _inherit(top: Path, lower: Path, parts: Sequence[str]) -> bool:
+def _inherit(top: Path, lower: Path, parts: Sequence[str], owners: OwnerKeeping) -> bool:
     """Copy one directory's owner and mode, following no symlinks; False if `lower` lacks it."""
     opened: list[int] = []
     try:
@@ -280,7 +297,7 @@ def _inherit(top: Path, lower: Path, parts: Sequence[str]) -> bool:
         with suppress(PermissionError):  # rootless, all files may have the same owner
             os.fchown(opened[-1], parent_stat.st_uid, parent_stat.st_gid)
         os.fchmod(opened[-1], stat.S_IMODE(parent_stat.st_mode))
-        if recording.is_on() and (
+        if owners.are_recorded and (
             record := ownership_records.read(opened[-2], parent_stat.st_mode)
         ):
             ownership_records.write(opened[-1], record)

@@ -13,18 +13,18 @@ from typing import Final
 from pybernetes.linux import users
 
 from ..core.manifests import ImageError
-from ..host import recording, user_namespace
+from ..host import user_namespace
+from ..host.owner_keeping import detect_owner_keeping
 from ..host.restrictions import restriction
 from . import archives
-from .store import Store
+from .store import UnpackingStore
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
 
 
 def load(directory: Path, archive: Path, name: str) -> list[str]:
     """Return the names of the loaded images. Raises ImageError."""
-    recording.detect()
-    store = Store(directory)
+    store = UnpackingStore(directory, detect_owner_keeping())
     store.open()
     try:
         names = asyncio.run(archives.load(store, archive, platform.machine(), name))

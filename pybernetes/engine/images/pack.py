@@ -7,7 +7,8 @@ from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ..host import recorded_stream, recording, tree_stream
+from ..host import recorded_stream, tree_stream
+from ..host.owner_keeping import OwnerKeeping
 from ..layer_stack import OPAQUE_MARKER, WHITEOUT
 from .layer_store import is_recorded
 from .unpack import OVERLAY_XATTRS, XATTR
@@ -22,10 +23,10 @@ TYPES: Final = {
 }
 
 
-def packed(layer: Path) -> Generator[bytes, None, None]:
+def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None]:
     """Yield the tar archive of a layer, with the owners that its containers see."""
     records = tree_stream.read(layer, names := os.listdir(layer))
-    has_records = recording.is_on() or is_recorded(layer)
+    has_records = owners.are_recorded or is_recorded(layer)
     yield from as_tar(recorded_stream.as_seen(records, names) if has_records else records)
 
 

@@ -13,7 +13,7 @@ from ..core.manifests import ImageError, Manifest
 from ..core.references import Reference
 from .add import add_image
 from .registry import ImageNotAccessible, RateLimited, Registry, is_loopback, registry_of
-from .store import Store, StoredImage, is_outdated
+from .store import StoredImage, UnpackingStore
 
 INDEX_DEPTH_MAX = 8
 LIMITS_MAX = 256
@@ -28,7 +28,7 @@ class Puller:
 
     def __init__(
         self,
-        store: Store,
+        store: UnpackingStore,
         machine: str,
         insecure: Collection[str] = (),
         mirrors: Collection[tuple[str, str]] = (),
@@ -118,7 +118,7 @@ class Puller:
         digest = image.digest or reported
         name = f"{image.name}@{digest}"
         stored = await in_thread(self._store.find_intact, name) if digest else None
-        if stored is None or is_outdated(stored):
+        if stored is None or self._store.is_outdated(stored.layers[0]):
             return None
         await in_thread(self._store.tag, replace(stored, keys=(key,)), [str(image)])
         return stored

@@ -21,6 +21,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..container import read_record
 from ..core.configuration import Configuration, configuration
 from ..host import directory_locks, user_namespace
+from ..host.owner_keeping import OwnerKeeping
 from . import location
 from .layer_store import LayerStore, kind, records
 
@@ -69,17 +70,6 @@ class ImageEntry:
     """Whether one of its names came from an archive, so that it cannot be pulled again."""
 
 
-def layer_name(chain: str) -> str:
-    """Return the name of a layer that this process unpacks."""
-    return kind() + chain[1:] + (OWNERS if user_namespace.has_subordinate_ids() else "")
-
-
-def is_outdated(image: StoredImage) -> bool:
-    """Return whether this process would unpack an image differently."""
-    top = image.layers[0]
-    return top not in (EMPTY_LAYER, layer_name(top.removesuffix(OWNERS)))
-
-
 def has_owners(layer: str) -> bool:
     """Return whether the files of a rootless cluster's layer have kept their owners."""
     return layer.endswith(OWNERS)
@@ -88,9 +78,11 @@ def has_owners(layer: str) -> bool:
 class Store:
     """The images in one directory. Methods block for milliseconds, unless noted otherwise."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, borrowed_layers: LayerStore | None = None) -> None:
+        """With `borrowed_layers`, the images are only a cache: that store may drop their layers."""
         self.path = path
-        self.layers = self._chosen() or LayerStore(path, is_shared=False)
+        self._is_cache = borrowed_layers is not None
+        self.layers = borrowed_layers or self._chosen() or LayerStore(path, is_shared=False)
 
     def open(self, *, may_share: bool = True) -> None:
         """Create the directories. The first call decides for good where the layers are kept."""
@@ -105,13 +97,16 @@ class Store:
             if shared is not None:
                 replace_file(self.path / "shared", os.fsencode(shared), fsync=False)
         with self.layers.exclusive():
-            self.keep_layers()
+            self._keep_layers()
 
-    def keep_layers(self) -> None:
+    def _keep_layers(self) -> None:
         """Keep the layers of its images in a shared store. The caller holds the store's lock."""
-        self.layers.register(self.path / "images")
+        if not self._is_cache:
+            self.layers.register(self.path / "images")
 
     def _chosen(self) -> LayerStore | None:
+        if self._is_cache:
+            return self.layers
         with suppress(FileNotFoundError):
             if (shared := Path(os.fsdecode((self.path / "shared").read_bytes()))).is_absolute():
                 return LayerStore(shared)
@@ -157,7 +152,7 @@ class Store:
         """Record an image whose layers are present and locked. Tag it before unlocking them."""
         record = {"layers": [*image.layers], "size": image.size_bytes, "document": image.document}
         with self.layers.exclusive():
-            self.keep_layers()
+            self._keep_layers()
             _write(self._image(image.id), record)
         self.use(image)
 
@@ -295,18 +290,37 @@ class Store:
                 raise DamagedImage(self.layer(layer))
         return True
 
-    def reuse(self, image: StoredImage, locks: ExitStack) -> bool:
-        """Lock the layers of a new image, if they are intact and of this process's kind."""
-        with suppress(DamagedImage):
-            return image.layers[0].startswith(kind()) and self.hold_all(image, locks)
-        return False
-
     def _image(self, id: str) -> Path:
         return self.path / "images" / f"{id.partition(':')[2]}.json"
 
     def _name(self, name: str) -> Path:
         """Return the record of a name, hashed because names may exceed the file name limit."""
         return self.path / "names" / f"{hashlib.sha256(name.encode()).hexdigest()}.json"
+
+
+class UnpackingStore(Store):
+    """A store that also takes new layers, for which it must know how owners are kept."""
+
+    def __init__(
+        self, path: Path, owners: OwnerKeeping, *, borrowed_layers: LayerStore | None = None
+    ) -> None:
+        super().__init__(path, borrowed_layers=borrowed_layers)
+        self.owners = owners
+
+    def layer_name(self, chain: str) -> str:
+        """Return the name of a layer that this process unpacks."""
+        suffix = OWNERS if user_namespace.has_subordinate_ids() else ""
+        return kind(self.owners) + chain[1:] + suffix
+
+    def is_outdated(self, layer: str) -> bool:
+        """Return whether this process would unpack a layer differently."""
+        return layer not in (EMPTY_LAYER, self.layer_name(layer.removesuffix(OWNERS)))
+
+    def reuse(self, image: StoredImage, locks: ExitStack) -> bool:
+        """Lock the layers of a new image, if they are intact and of this process's kind."""
+        with suppress(DamagedImage):
+            return image.layers[0].startswith(kind(self.owners)) and self.hold_all(image, locks)
+        return False
 
 
 def _write(path: Path, record: Mapping[str, Any]) -> None:

@@ -16,10 +16,11 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from pybernetes.engine.core.manifests import Blob, ImageError
-from pybernetes.engine.host import privileges, recording, user_namespace
+from pybernetes.engine.host import privileges, user_namespace
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS, detect_owner_keeping
 from pybernetes.engine.images import layer_store, layers
-from pybernetes.engine.images.pack import packed as tar_of
-from pybernetes.engine.images.store import OWNERS, Store, StoredImage, has_owners
+from pybernetes.engine.images.pack import pack_layer
+from pybernetes.engine.images.store import OWNERS, Store, StoredImage, UnpackingStore, has_owners
 
 from . import parts
 
@@ -88,7 +89,8 @@ def _pack_layer(directory: Path, number: int) -> Layer:
     digest = hashlib.sha256()
 
     def contents() -> Iterator[bytes]:
-        for batch in parts.batches(tar_of(directory)):
+        # A layer with records is recognised by its name.
+        for batch in parts.batches(pack_layer(directory, REAL_OWNERS)):
             digest.update(content := b"".join(batch))
             yield content
 
@@ -99,13 +101,14 @@ def _pack_layer(directory: Path, number: int) -> Layer:
 def unpack(data_dir: Path, source: parts.Source) -> None:
     """Add the images to a new cluster, and unpack the layers that the user does not have."""
     images = sorted(source.values(INDEX, Image), key=lambda each: each.has_owners)
-    store = Store(data_dir / "images")  # the caller has opened it
+    # The images without owners come first, and must get no records.
+    store = UnpackingStore(data_dir / "images", REAL_OWNERS)  # the caller has opened it
     try:
         for image in images:
             if image.has_owners and user_namespace.host_ids() != ON_HOST:
                 user_namespace.record_entry(ON_HOST)  # from now on, layers are named with OWNERS
-            elif image.has_owners and not recording.is_on():
-                recording.detect()  # not earlier: an image without owners must get no records
+            elif image.has_owners and not store.owners.are_recorded:
+                store = UnpackingStore(store.path, detect_owner_keeping())
             asyncio.run(_add(store, image, source))
     except ImageError as error:
         raise OSError(str(error)) from error
@@ -114,7 +117,7 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         print("The archive's images were stored without owners, so root owns all their files.")
 
 
-async def _add(store: Store, saved: Image, source: parts.Source) -> None:
+async def _add(store: UnpackingStore, saved: Image, source: parts.Source) -> None:
     async def content(blob: Blob) -> AsyncGenerator[bytes, None]:
         for frame in source.frames(f"layer-{blob.digest}"):
             yield frame

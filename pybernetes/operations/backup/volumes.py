@@ -18,10 +18,10 @@ from pybernetes.engine.host import (
     privileges,
     recorded_stream,
     recorded_volumes,
-    recording,
     tree_stream,
     volume_owners,
 )
+from pybernetes.engine.host.owner_keeping import OwnerKeeping, detect_owner_keeping
 from pybernetes.linux import users
 from pybernetes.linux.files import sync_file_system
 
@@ -81,28 +81,30 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         if len(refused) < NAMED_MAX:
             refused.append(f"{path!r} ({error.strerror})")
 
-    recording.detect()
+    owners = detect_owner_keeping()
     record: Any = tree_stream.Record
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
-        tree_stream.write(root, _for_this_user(source.values(part, record)), note)
-        for volume in root.iterdir() if recording.is_on() else ():
+        tree_stream.write(root, _for_this_user(source.values(part, record), owners), note)
+        for volume in root.iterdir() if owners.are_recorded else ():
             recorded_volumes.mark(volume)
         sync_file_system(root)
     if refused:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
 
 
-def _for_this_user(records: Iterable[tree_stream.Record]) -> Iterator[tree_stream.Record]:
+def _for_this_user(
+    records: Iterable[tree_stream.Record], owners: OwnerKeeping
+) -> Iterator[tree_stream.Record]:
     """Give files the nearest IDs that this process has, or records, and mark the PVs."""
     last_uid, last_gid = users.last_ids()
-    may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not recording.is_on()
+    may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not owners.are_recorded
     mark = None
     for each in records:
         if isinstance(each, tree_stream.Entry):
             mark = dict(each.xattrs).get(REAL_IDS[0]) if each.depth == 0 else mark
-            if recording.is_on():  # with ONE_OWNER, root's files belong to the container's user
+            if owners.are_recorded:  # with ONE_OWNER, root's files belong to the container's user
                 has_owner = mark == REAL_IDS[1] or bool(mark and each.uid)
                 recorded_stream.record(each, has_owner=has_owner)
             each.uid = min(each.uid, last_uid) if may_chown else os.geteuid()

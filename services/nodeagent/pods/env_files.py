@@ -29,7 +29,7 @@ def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
 
 
 def _text(volume: Path, path: str) -> str:
-    descriptor = open_inside(volume, path, make=False)
+    descriptor = open_inside(volume, path)
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise ConfigError(f"couldn't parse env file: {path} is not a file")

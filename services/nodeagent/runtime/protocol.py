@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Protocol
 
 from pybernetes.engine.core.logins import Login
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.engine.logs import LogLine as LogLine
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
@@ -193,6 +194,8 @@ class ContainerRuntime(Protocol):
     """Whether pods attach to our bridge; False if another CNI plugin connects them."""
     uses_pod_cgroups: bool = True
     """Whether containers run in the agent's pod cgroups; False with the systemd cgroup driver."""
+    owners: OwnerKeeping = REAL_OWNERS
+    """How the files of volumes must get their owners, for containers to see them."""
     folder: Path | None = None
     """The directory of images and writable layers; None if they are in the data directory."""
     image_folder: Path | None = None

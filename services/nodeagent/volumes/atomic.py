@@ -12,6 +12,7 @@ from collections.abc import Iterable, Set
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.host.privileges import is_host_root, is_root
 from pybernetes.linux.removal import remove_tree
 
@@ -23,7 +24,7 @@ DIRECTORY_MODE = 0o755
 DATA = "..data"
 
 
-def write(directory: Path, files: Iterable[File], group: int | None) -> None:
+def write(directory: Path, files: Iterable[File], group: int | None, owners: OwnerKeeping) -> None:
     """Update a directory to hold exactly these files; do nothing if it is up to date."""
     ordered = sorted(files, key=lambda file: file.path)
     digest = hashlib.sha256(repr(group).encode())
@@ -35,8 +36,8 @@ def write(directory: Path, files: Iterable[File], group: int | None) -> None:
     data = directory / DATA
     if not (data.is_symlink() and os.readlink(data) == target.name and _is_whole(target, ordered)):
         remove_tree(target)
-        _write(target, ordered)
-        set_group(target, group, read_only=True)
+        _write(target, ordered, owners)
+        set_group(target, group, owners, read_only=True)
         temporary = directory / f"{DATA}.new"
         temporary.unlink(missing_ok=True)
         temporary.symlink_to(target.name)
@@ -53,17 +54,17 @@ def _is_whole(target: Path, files: Iterable[File]) -> bool:
         return False
 
 
-def _write(target: Path, files: Iterable[File]) -> None:
+def _write(target: Path, files: Iterable[File], owners: OwnerKeeping) -> None:
     target.mkdir()
-    set_mode(target, DIRECTORY_MODE)
+    set_mode(target, DIRECTORY_MODE, owners)
     for file in files:
         path = target / file.path
         for parent in reversed(path.relative_to(target).parents[:-1]):
             if not (target / parent).exists():
                 (target / parent).mkdir()
-                set_mode(target / parent, DIRECTORY_MODE)
+                set_mode(target / parent, DIRECTORY_MODE, owners)
         path.write_bytes(file.content)
-        set_mode(path, file.mode, file.user or 0)
+        set_mode(path, file.mode, owners, user=file.user or 0)
         if file.user is not None and is_root():
             os.chown(path, user_namespace.nearest_uid(file.user), -1)
             if user_namespace.is_inside():  # Differs: a container may lack real IDs

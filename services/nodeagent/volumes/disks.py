@@ -9,6 +9,7 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.uninterrupted import finish, in_thread
 
@@ -25,7 +26,8 @@ _MKFS_OPTIONS: Final = {"ext3": ("-F", "-m0"), "ext4": ("-F", "-m0"), "xfs": ("-
 class Disks:
     """Mounts one device at a time, so that two pods never both format it."""
 
-    def __init__(self) -> None:
+    def __init__(self, owners: OwnerKeeping) -> None:
+        self._owners = owners
         self._lock = asyncio.Lock()
 
     async def mount(self, volume: Local, target: Path, group: int | None, policy: str) -> Path:
@@ -39,7 +41,7 @@ class Disks:
                 # not `ro`, which would fail beside another pod's mount: containers get that flag
                 await remote.mount(Remote(volume.name, kind, volume.path, volume.options), target)
         if not volume.read_only and "ro" not in volume.options:
-            await in_thread(ownership.ensure, target, group, policy=policy)
+            await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
         return target
 
 

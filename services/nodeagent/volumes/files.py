@@ -18,10 +18,10 @@ from pathlib import Path
 from pybernetes.engine.host import (
     container_files,
     recorded_volumes,
-    recording,
     user_namespace,
     volume_owners,
 )
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH, path_of
@@ -49,6 +49,7 @@ def prepare(
     contents: Iterable[Content],
     group: int | None = None,
     *,
+    owners: OwnerKeeping,
     policy: str = "",
     counted: Callable[[str], AbstractContextManager[object]] = nullcontext,
 ) -> dict[str, Path]:
@@ -66,18 +67,24 @@ def prepare(
             continue
         try:
             with counted(content.name):
-                volume_paths[content.name] = _prepare(root / content.name, content, group, policy)
+                volume_paths[content.name] = _prepare(
+                    root / content.name, content, group, policy, owners
+                )
         except (OSError, ConfigError) as error:
             raise setup_error(label(content), error) from error
     return volume_paths
 
 
 def _prepare(
-    directory: Path, content: Empty | Written | Host | Local, group: int | None, policy: str
+    directory: Path,
+    content: Empty | Written | Host | Local,
+    group: int | None,
+    policy: str,
+    owners: OwnerKeeping,
 ) -> Path:
     match content:
         case Empty():
-            _empty(directory, content, group)
+            _empty(directory, content, group, owners)
         case Written(files=files, in_memory=in_memory):
             # or written by an older release
             if in_memory and not (directory / atomic.DATA).is_symlink():
@@ -86,15 +93,15 @@ def _prepare(
             if not content.error:
                 directory.mkdir(parents=True, exist_ok=True)
                 # As in the kubelet, whose mount is read-only too. A tmpfs has the sticky bit.
-                ownership.set_mode(directory, 0o1777 if in_memory else 0o777)
-                ownership.set_group(directory, group, read_only=True, deep=False)
-                atomic.write(directory, files, group)
+                ownership.set_mode(directory, 0o1777 if in_memory else 0o777, owners)
+                ownership.set_group(directory, group, owners, read_only=True, deep=False)
+                atomic.write(directory, files, group, owners)
             elif not (directory / atomic.DATA).is_symlink():
                 raise ConfigError(content.error)
         case Host():
             return paths.host(content, directory.parents[2])
         case Local():
-            return _local(content, group, policy)
+            return _local(content, group, policy, owners)
     return directory
 
 
@@ -105,6 +112,8 @@ def bind(
     volume_paths: Mapping[str, Path],
     warn: Callable[[str], None] = lambda _message: None,
     contents: Iterable[Content] = (),
+    *,
+    owners: OwnerKeeping,
 ) -> list[BoundMount]:
     """Return a container's bind mounts; `warn` is told of lost propagation. Raises ConfigError."""
     bind_mounts, nested = [], []
@@ -126,7 +135,7 @@ def bind(
                 ]
         propagation = mount.propagation and _propagation(source, mount, root, warn)
         if mount.sub_path:
-            source = _sub_path(source, mount, container, mount_point)
+            source = _sub_path(source, mount, container, mount_point, owners)
         if mount.recursive_read_only and is_root():
             source = _recursive_read_only(source, mount, mount_point)
         bind_mounts.append(
@@ -215,13 +224,13 @@ def release(root: Path) -> None:
     memory.remove(root.parents[1], root.name)
 
 
-def _empty(directory: Path, content: Empty, group: int | None) -> None:
+def _empty(directory: Path, content: Empty, group: int | None, owners: OwnerKeeping) -> None:
     if not directory.is_dir():
         temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
         temporary.mkdir(parents=True, exist_ok=True)
-        is_sticky = content.in_memory and recording.is_on()  # as the tmpfs that it stands in for
-        ownership.set_mode(temporary, 0o1777 if is_sticky else 0o777)
-        ownership.set_group(temporary, group)
+        is_sticky = content.in_memory and owners.are_recorded  # as the tmpfs that it stands in for
+        ownership.set_mode(temporary, 0o1777 if is_sticky else 0o777, owners)
+        ownership.set_group(temporary, group, owners)
         temporary.rename(directory)
     if not content.in_memory or not is_root() or os.path.ismount(directory):
         return
@@ -233,24 +242,26 @@ def _empty(directory: Path, content: Empty, group: int | None) -> None:
         mounting.mount_memory(directory, f"{options},size={content.size_bytes or '100%'}")
 
 
-def _local(content: Local, group: int | None, policy: str) -> Path:
+def _local(content: Local, group: int | None, policy: str, owners: OwnerKeeping) -> Path:
     path = paths.local(content)
     if content.may_create:
-        recorded_volumes.adapt(path)
+        recorded_volumes.adapt(path, owners)
     if content.may_create and user_namespace.has_subordinate_ids():
         volume_owners.mark_if_empty(path)
     if not content.read_only and not path.is_block_device():
-        ownership.ensure(path, group, policy=policy)
+        ownership.ensure(path, group, owners, policy=policy)
     return path
 
 
-def _sub_path(volume: Path, mount: Mount, container: str, mount_point: Path) -> Path:
+def _sub_path(
+    volume: Path, mount: Mount, container: str, mount_point: Path, owners: OwnerKeeping
+) -> Path:
     """Return a safe path for a subPath mount.
 
     The cause of a failure is not in the message, since it could reveal host files to the pod.
     """
     try:
-        descriptor = sub_paths.open_inside(volume, mount.sub_path)
+        descriptor = sub_paths.open_or_create_inside(volume, mount.sub_path, owners)
         try:
             if not is_root():  # mounting is not possible
                 return Path(os.path.realpath(path_of(descriptor)))

@@ -4,24 +4,25 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from pybernetes.engine.host import container_files, recording, user_namespace
+from pybernetes.engine.host import container_files, user_namespace
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH
 
 from . import sub_paths
 
 
-def is_mounted(target: Path) -> bool:
+def is_mounted(target: Path, owners: OwnerKeeping) -> bool:
     """Return whether `mount` has completed."""
-    return (target / "shared").exists() if recording.is_on() else bool(mounting.below(target))
+    return (target / "shared").exists() if owners.are_recorded else bool(mounting.below(target))
 
 
-def mount(layers: Sequence[Path], target: Path) -> Path:
+def mount(layers: Sequence[Path], target: Path, owners: OwnerKeeping) -> Path:
     """Mount layers (topmost first) at `target`, and return their root. Raises OSError."""
-    if layers and recording.is_on():
+    if layers and owners.are_recorded:
         from pybernetes.engine.shim.traced.layers import assemble  # few hosts need it
 
-        if not is_mounted(target):
+        if not is_mounted(target, owners):
             container_files.remove(target)  # an interrupted attempt
             target.mkdir(parents=True)
             assemble([str(each) for each in layers], str(target))

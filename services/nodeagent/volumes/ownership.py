@@ -10,7 +10,7 @@ import os
 import stat
 from pathlib import Path
 
-from pybernetes.engine.host import recording
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.engine.host.user_namespace import nearest_gid
 from pybernetes.linux import ownership_records
@@ -23,49 +23,60 @@ DIRECTORY_BITS = stat.S_ISGID | 0o110
 """Extra mode bits for directories; setgid makes new files inherit the group."""
 
 
-def set_mode(path: Path, mode: int, user: int = 0) -> None:
+def set_mode(path: Path, mode: int, owners: OwnerKeeping, *, user: int = 0) -> None:
     """Set the mode of a file that the agent has created; a record also gets this owner."""
-    if recording.is_on():
+    if owners.are_recorded:
         ownership_records.write(path, Ownership(user, 0, stat.S_IFMT(path.stat().st_mode) | mode))
     else:
         path.chmod(mode)
 
 
-def record_of(path: Path | str) -> Ownership | None:
+def record_of(path: Path | str, owners: OwnerKeeping) -> Ownership | None:
     """Return a file's record, if it has one and containers see it."""
-    return ownership_records.read(path, os.stat(path).st_mode) if recording.is_on() else None
+    return ownership_records.read(path, os.stat(path).st_mode) if owners.are_recorded else None
 
 
-def set_group(path: Path, group: int | None, *, read_only: bool = False, deep: bool = True) -> None:
+def set_group(
+    path: Path,
+    group: int | None,
+    owners: OwnerKeeping,
+    *,
+    read_only: bool = False,
+    deep: bool = True,
+) -> None:
     """Set the group of a tree; the root comes last, because it marks the tree as done."""
-    if group is None or not (is_root() or recording.is_on()):
+    if group is None or not (is_root() or owners.are_recorded):
         return
     group, mode = nearest_gid(group), READ_BITS if read_only else WRITE_BITS
     if deep and path.is_dir():
         for _, names, files, directory in os.fwalk(path, topdown=False):
             for name in (*files, *names):
-                _set_entry_group(name, directory, group, mode)
-    _set_entry_group(str(path), None, group, mode)
+                _set_entry_group(name, directory, group, mode, owners)
+    _set_entry_group(str(path), None, group, mode, owners)
 
 
-def ensure(path: Path, group: int | None, *, policy: str) -> None:
+def ensure(path: Path, group: int | None, owners: OwnerKeeping, *, policy: str) -> None:
     """Set the group of a volume; OnRootMismatch skips one whose root already matches."""
-    if group is not None and not (policy == ON_ROOT_MISMATCH and _root_matches(path, group)):
-        set_group(path, group)
+    if group is not None and not (
+        policy == ON_ROOT_MISMATCH and _root_matches(path, group, owners)
+    ):
+        set_group(path, group, owners)
 
 
-def _root_matches(path: Path, group: int) -> bool:
+def _root_matches(path: Path, group: int, owners: OwnerKeeping) -> bool:
     """Return whether a volume's root directory already has the group and mode."""
     info = path.stat()
     required = WRITE_BITS | DIRECTORY_BITS
-    if recording.is_on():
-        record = record_of(path)
+    if owners.are_recorded:
+        record = record_of(path, owners)
         return record is None or (record.gid, record.mode & required) == (group, required)
     has_group = info.st_gid == nearest_gid(group)
     return has_group and info.st_mode & required == required and path.is_dir()
 
 
-def _set_entry_group(name: str, directory: int | None, group: int, mode: int) -> None:
+def _set_entry_group(
+    name: str, directory: int | None, group: int, mode: int, owners: OwnerKeeping
+) -> None:
     try:
         descriptor = os.open(name, O_PATH | os.O_NOFOLLOW, dir_fd=directory)
     except FileNotFoundError:  # a running container has removed it
@@ -74,7 +85,7 @@ def _set_entry_group(name: str, directory: int | None, group: int, mode: int) ->
         entry_stat = os.fstat(descriptor)
         fd_path = path_of(descriptor)
         added = mode | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else mode
-        if recording.is_on():
+        if owners.are_recorded:
             if record := ownership_records.read(fd_path, entry_stat.st_mode):
                 ownership_records.write(fd_path, Ownership(record.uid, group, record.mode | added))
         elif stat.S_ISLNK(entry_stat.st_mode):

@@ -56,8 +56,8 @@ class PodVolumes:
         self._recorder = recorder
         self._node_paths = NodePaths(config)
         self.drivers = Registry(client, config)
-        self._csi = CsiMounter(client, config, self.drivers)
-        self._disks = Disks()
+        self._csi = CsiMounter(client, config, self.drivers, runtime.owners)
+        self._disks = Disks(runtime.owners)
         self._started = SystemClock().now().replace(microsecond=0)
         self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
         self.on_change: Callable[[str], None] = lambda _uid: None
@@ -111,6 +111,7 @@ class PodVolumes:
             volume_paths,
             warnings.append,
             resolved,
+            owners=self._runtime.owners,
         )
         for text in warnings:
             self._recorder.event(pod, "Warning", "NoMountPropagation", text)
@@ -214,7 +215,13 @@ class PodVolumes:
             resolved = [each for each in resolved if each not in written]
         root, track_mount = self._root(pod), partial(self.metrics.mounting, uid)
         volume_paths = await in_thread(
-            files.prepare, root, resolved, group, policy=policy, counted=track_mount
+            files.prepare,
+            root,
+            resolved,
+            group,
+            owners=self._runtime.owners,
+            policy=policy,
+            counted=track_mount,
         )
         for volume in resolved:
             if isinstance(volume, Local) and await in_thread(_is_disk, volume):
@@ -231,7 +238,7 @@ class PodVolumes:
     async def _image(self, pod: Pod, volume: Image, references: References) -> Path:
         """Mount an image volume and return its path. Raises StartError or NotMounted."""
         uid, target = pod.metadata.uid, self._root(pod) / volume.name
-        is_new = not await in_thread(layers.is_mounted, target)
+        is_new = not await in_thread(layers.is_mounted, target, self._runtime.owners)
         names = [each.name for each in pod.spec.image_pull_secrets]
         logins = logins_of(secret_data(references, name, optional=True) for name in names)
         config = ContainerConfig(
@@ -251,7 +258,7 @@ class PodVolumes:
         )
         self._pinned.setdefault(uid, set()).add(volume.name)
         try:
-            return await in_thread(layers.mount, layer_dirs, target)
+            return await in_thread(layers.mount, layer_dirs, target, self._runtime.owners)
         except OSError as error:
             raise setup_error(volume.name, error) from error
 

@@ -7,8 +7,10 @@ runtime is given that bind mount. Source: Kubernetes pkg/volume/util/subpath/sub
 
 import os
 import stat
+from collections.abc import Callable
 from pathlib import Path
 
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.linux import mounting, ownership_records
 from pybernetes.linux.files import O_PATH, path_of
 
@@ -18,25 +20,26 @@ from .ownership import record_of
 OPEN_FLAGS = O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
-def open_inside(volume: Path, relative: str, *, make: bool = True) -> int:
+def open_inside(volume: Path, relative: str) -> int:
     """Open a path inside a volume; the caller must close the descriptor.
 
-    With `make`, missing directories are created with the volume's mode. Raises OSError, or
-    ConfigError for a path that escapes the volume.
+    Raises OSError, or ConfigError for a path that escapes the volume.
     """
-    root = Path(os.path.realpath(volume))
-    path = Path(os.path.realpath(root / relative))  # the only place where symlinks are followed
-    if not path.is_relative_to(root):
-        raise ConfigError("the path points outside its volume")
-    current = os.open(root, OPEN_FLAGS)
-    mode = stat.S_IMODE(record.mode if (record := record_of(root)) else os.fstat(current).st_mode)
-    for name in path.relative_to(root).parts:
+    return _descend(volume, relative, _open_component)
+
+
+def open_or_create_inside(volume: Path, relative: str, owners: OwnerKeeping) -> int:
+    """Like `open_inside`, but create missing directories, with the volume's mode."""
+    record = record_of(volume, owners)
+    mode = stat.S_IMODE(record.mode if record else volume.stat().st_mode)
+
+    def open_or_create(directory: int, name: str) -> int:
         try:
-            child = _open_component(current, name, mode if make else None)
-        finally:
-            os.close(current)
-        current = child
-    return current
+            return _open_component(directory, name)
+        except FileNotFoundError:
+            return _create_component(directory, name, mode, owners)
+
+    return _descend(volume, relative, open_or_create)
 
 
 def bind_descriptor(descriptor: int, target: Path) -> Path:
@@ -55,21 +58,36 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
     return target
 
 
-def _open_component(directory: int, name: str, mode: int | None) -> int:
-    try:
-        fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
-    except FileNotFoundError:
-        if mode is None:
-            raise
-        os.mkdir(name, dir_fd=directory)
-        fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
-        if stat.S_ISDIR(os.fstat(fd).st_mode):
-            os.chmod(path_of(fd), mode)
-            if parent := record_of(path_of(directory)):
-                group = parent.gid if parent.mode & stat.S_ISGID else 0
-                record = ownership_records.Ownership(0, group, stat.S_IFDIR | mode)
-                ownership_records.write(path_of(fd), record)
+def _descend(volume: Path, relative: str, open_component: Callable[[int, str], int]) -> int:
+    root = Path(os.path.realpath(volume))
+    path = Path(os.path.realpath(root / relative))  # the only place where symlinks are followed
+    if not path.is_relative_to(root):
+        raise ConfigError("the path points outside its volume")
+    current = os.open(root, OPEN_FLAGS)
+    for name in path.relative_to(root).parts:
+        try:
+            child = open_component(current, name)
+        finally:
+            os.close(current)
+        current = child
+    return current
+
+
+def _open_component(directory: int, name: str) -> int:
+    fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
     if stat.S_ISLNK(os.fstat(fd).st_mode):  # replaced by a symlink since it was resolved
         os.close(fd)
         raise ConfigError("the path contains a symlink that was created concurrently")
+    return fd
+
+
+def _create_component(directory: int, name: str, mode: int, owners: OwnerKeeping) -> int:
+    os.mkdir(name, dir_fd=directory)
+    fd = _open_component(directory, name)
+    if stat.S_ISDIR(os.fstat(fd).st_mode):
+        os.chmod(path_of(fd), mode)
+        if parent := record_of(path_of(directory), owners):
+            group = parent.gid if parent.mode & stat.S_ISGID else 0
+            record = ownership_records.Ownership(0, group, stat.S_IFDIR | mode)
+            ownership_records.write(path_of(fd), record)
     return fd

@@ -12,8 +12,9 @@ import pytest
 
 from pybernetes.cluster import subordinate_data
 from pybernetes.engine.host import volume_owners
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images.load import load
-from pybernetes.engine.images.store import Store
+from pybernetes.engine.images.store import UnpackingStore
 from pybernetes.engine.shim.traced.layers import assemble
 from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.config import Config
@@ -39,16 +40,16 @@ FILES = {"db/a": b"data", "etc/new": b"new"}
 LOAD = "import sys, pathlib, {0} as m; m.load(*map(pathlib.Path, sys.argv[1:]), '')"
 
 
-def loaded(directory: Path, *, is_traced: bool = False) -> Store:
+def loaded(directory: Path, *, is_traced: bool = False) -> UnpackingStore:
     (file := directory.with_suffix(".tar")).write_bytes(archive("app:1", BASE, TOP))
     if is_traced:
         run(*IMITATED, sys.executable, "-c", LOAD.format(load.__module__), directory, file)
     else:
         load(directory, file, "")
-    return Store(directory)
+    return UnpackingStore(directory, REAL_OWNERS)
 
 
-def layers_of(store: Store, name: str = NAME) -> list[Path]:
+def layers_of(store: UnpackingStore, name: str = NAME) -> list[Path]:
     found = store.find(name)
     assert found is not None
     return [store.layer(each) for each in found.layers]
@@ -60,12 +61,12 @@ def files_in(root: Path) -> dict[str, bytes]:
 
 def in_overlay(layers: list[Path], target: Path) -> dict[str, bytes]:
     try:
-        return files_in(overlays.mount(layers, target))
+        return files_in(overlays.mount(layers, target, REAL_OWNERS))
     finally:
         mounting.unmount_below(target)
 
 
-def as_of_0_3_0(store: Store, unknown_xattr: str = "") -> None:
+def as_of_0_3_0(store: UnpackingStore, unknown_xattr: str = "") -> None:
     """Give a store the names, and the lack of seals, of that release."""
     (record,) = store.path.glob("images/*.json")
     for path in layers_of(store):
@@ -79,9 +80,11 @@ def as_of_0_3_0(store: Store, unknown_xattr: str = "") -> None:
         each.unlink()
 
 
-async def started(store: Store, events: dict[str, str], node: images.LocalImages | None = None):
+async def started(
+    store: UnpackingStore, events: dict[str, str], node: images.LocalImages | None = None
+):
     """Return the layers on which a container would start."""
-    node = node or images.LocalImages(Config(image_dir=store.path))
+    node = node or images.LocalImages(Config(image_dir=store.path), REAL_OWNERS)
     with ExitStack() as locks:
         return [*(await node.root_of(MAIN, locks, events.__setitem__)).layers]
 
@@ -157,7 +160,7 @@ async def test_a_large_image_is_checked_after_the_start(
 
 
 async def test_a_pull_repairs_the_damaged_layer_only(tmp_path: Path) -> None:
-    (store := Store(tmp_path / "one")).open()
+    (store := UnpackingStore(tmp_path / "one", REAL_OWNERS)).open()
     with ImageRegistry() as registry:
         name = registry.add("app:1", image(BASE, TOP))
         top, base = map(store.layer, (await pull(store, name)).layers)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.core.logins import Login
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.images.garbage import Policy, removable
 from pybernetes.services.nodeagent.core.pods.observed import Limits
@@ -241,7 +242,7 @@ async def test_image_volume_is_unpacked_if_docker_exposes_no_layers(
         unpacked = await images.unpack(pulled.id, tmp_path / "copies")
         await images.remove(pulled.id)
         assert await images.unpack(pulled.id, tmp_path / "copies") == unpacked
-    volume = layers.mount(unpacked, tmp_path / "volume")
+    volume = layers.mount(unpacked, tmp_path / "volume", REAL_OWNERS)
     try:
         assert sorted(each.name for each in volume.iterdir()) == ["kept", "new"]
     finally:

@@ -17,9 +17,10 @@ import pytest
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import parse
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import registry
 from pybernetes.engine.images.pull import Puller
-from pybernetes.engine.images.store import Store, StoredImage
+from pybernetes.engine.images.store import StoredImage, UnpackingStore
 from tests.support.image_layers import (
     OCI,
     Entry,
@@ -67,17 +68,17 @@ def registry_() -> Iterator[ImageRegistry]:
 
 
 @pytest.fixture
-def store(tmp_path: Path) -> Store:
-    image_store = Store(tmp_path / "images")
+def store(tmp_path: Path) -> UnpackingStore:
+    image_store = UnpackingStore(tmp_path / "images", REAL_OWNERS)
     image_store.open()
     return image_store
 
 
-async def pull(store: Store, name: str, *logins: Login) -> StoredImage:
+async def pull(store: UnpackingStore, name: str, *logins: Login) -> StoredImage:
     return await Puller(store, "x86_64").pull(parse(name), logins)
 
 
-def leftovers(store: Store) -> list[str]:
+def leftovers(store: UnpackingStore) -> list[str]:
     """Return the layer and staging directories left in the store."""
     return [
         str(each) for name in ("layers", "making") for each in store.layers.path.glob(f"{name}/*")
@@ -86,7 +87,7 @@ def leftovers(store: Store) -> list[str]:
 
 @pytest.mark.quick
 async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     source_image = image(BASE, HELLO, Cmd=["run"])
     name = registry_.add("team/app:1", {"arm64": image(), "amd64": source_image})
@@ -109,14 +110,16 @@ async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
 
 
 async def test_token_response_in_several_chunks_is_read_completely(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     registry_.logins, registry_.uses_token_auth, registry_.token_padding = {"a:b"}, True, 3 * MIB
     name = registry_.add("app:1", image(Cmd=["run"]))
     assert (await pull(store, name, Login("a", "b"))).configuration.command == ("run",)
 
 
-async def test_nested_image_index_is_supported(store: Store, registry_: ImageRegistry) -> None:
+async def test_nested_image_index_is_supported(
+    store: UnpackingStore, registry_: ImageRegistry
+) -> None:
     def nest() -> None:
         inner = describe(registry_.content[registry_.tags["app:1"]], f"{OCI}.index.v1+json")
         outer = json.dumps({"mediaType": inner["mediaType"], "manifests": [inner]}).encode()
@@ -132,7 +135,7 @@ async def test_nested_image_index_is_supported(store: Store, registry_: ImageReg
 
 
 async def test_cached_images_and_layers_are_not_downloaded_again(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     name = registry_.add("app:1", image(BASE))
     first = await pull(store, name)
@@ -147,7 +150,7 @@ async def test_cached_images_and_layers_are_not_downloaded_again(
 
 @pytest.mark.quick
 async def test_a_registry_cannot_point_a_pinned_digest_at_another_cached_image(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     first = await pull(store, registry_.add("app:1", image(BASE)))
     second = await pull(store, registry_.add("app:2", image(HELLO)))
@@ -156,10 +159,14 @@ async def test_a_registry_cannot_point_a_pinned_digest_at_another_cached_image(
 
 
 async def test_concurrent_pulls_download_each_layer_once(
-    tmp_path: Path, store: Store, registry_: ImageRegistry
+    tmp_path: Path, store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     name = registry_.add("app:1", image(BASE, HELLO))
-    stores = [store, Store(store.path), Store(store.path)]
+    stores = [
+        store,
+        UnpackingStore(store.path, REAL_OWNERS),
+        UnpackingStore(store.path, REAL_OWNERS),
+    ]
     async with asyncio.TaskGroup() as tasks:
         pulls = [tasks.create_task(pull(each, name)) for each in stores]
     assert len({each.result().layers for each in pulls}) == 1
@@ -172,7 +179,7 @@ def layers_of(_name: str) -> list[str]:
 
 
 async def test_credentials_are_tried_in_order_and_not_sent_on_redirects(
-    store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
+    store: UnpackingStore, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = registry_.add("private/app:1", image(BASE))
     registry_.logins = {"ann:secret"}
@@ -205,7 +212,7 @@ async def test_credentials_are_tried_in_order_and_not_sent_on_redirects(
 
 
 async def test_mirrors_are_tried_first_and_skipped_if_they_lack_the_image(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     registry_.add("library/app:1", image(BASE))
     with ImageRegistry() as empty:
@@ -217,7 +224,7 @@ async def test_mirrors_are_tried_first_and_skipped_if_they_lack_the_image(
 
 @pytest.mark.invariant
 async def test_interrupted_download_is_resumed(
-    store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
+    store: UnpackingStore, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(registry, "RETRY_S", 0.001)
     noise = os.urandom(3 * MIB)
@@ -250,7 +257,7 @@ def corrupt_layers() -> Iterator[tuple[str, bytes, str]]:
 @pytest.mark.invariant
 @pytest.mark.parametrize(("name", "sent", "message"), list(corrupt_layers()))
 async def test_corrupt_layer_is_reported_and_leaves_no_files(
-    store: Store, registry_: ImageRegistry, name: str, sent: bytes, message: str
+    store: UnpackingStore, registry_: ImageRegistry, name: str, sent: bytes, message: str
 ) -> None:
     source_image = image(BASE, sent, packed=(BASE, sent))
     with pytest.raises(ImageError, match=message):
@@ -261,7 +268,7 @@ async def test_corrupt_layer_is_reported_and_leaves_no_files(
 
 
 async def test_content_with_the_wrong_digest_is_rejected(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     source_image = image(BASE)
     name = registry_.add("app:1", source_image)
@@ -282,7 +289,7 @@ async def test_content_with_the_wrong_digest_is_rejected(
 
 
 async def test_layer_entries_cannot_escape_the_layer_directory(
-    tmp_path: Path, store: Store, registry_: ImageRegistry
+    tmp_path: Path, store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     outside = tmp_path / "outside"
     outside.mkdir()
@@ -310,7 +317,7 @@ async def test_layer_entries_cannot_escape_the_layer_directory(
 
 @pytest.mark.parametrize("how", ["plain", "zstd"])
 async def test_uncompressed_and_zstd_layers_are_unpacked(
-    store: Store, registry_: ImageRegistry, how: str
+    store: UnpackingStore, registry_: ImageRegistry, how: str
 ) -> None:
     sent = BASE
     if how == "zstd":
@@ -322,7 +329,7 @@ async def test_uncompressed_and_zstd_layers_are_unpacked(
 
 
 async def test_layers_may_be_empty_or_lack_their_final_padding(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     whole = layer(Entry("a", b"x"))
     tars = [b"", *(whole[:size] for size in (513, 700, 1024, 1536)), b""]
@@ -333,7 +340,7 @@ async def test_layers_may_be_empty_or_lack_their_final_padding(
 
 
 async def test_no_request_is_sent_with_a_limited_login_before_retry_after(
-    store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
+    store: UnpackingStore, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(registry, "RETRY_S", 0.001)
     one, other = (parse(registry_.add(f"{each}:1", image())) for each in ("one", "other"))
@@ -350,7 +357,7 @@ async def test_no_request_is_sent_with_a_limited_login_before_retry_after(
 
 
 async def test_download_continues_after_a_short_rate_limit_and_fails_on_a_long_one(
-    store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
+    store: UnpackingStore, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(registry, "RETRY_S", 0.001)
     name, blob = registry_.add("app:1", image(BASE)), digest_of(image(BASE).blobs[0])
@@ -366,7 +373,7 @@ async def test_download_continues_after_a_short_rate_limit_and_fails_on_a_long_o
 
 
 async def test_image_without_layers_gets_an_empty_layer(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     pulled = await pull(store, registry_.add("none:1", image()))
     assert [list(store.layer(each).iterdir()) for each in pulled.layers] == [[]]
@@ -377,8 +384,9 @@ import asyncio, sys
 from pathlib import Path
 from pybernetes.engine.core.references import parse
 from pybernetes.engine.images.pull import Puller
-from pybernetes.engine.images.store import Store
-store = Store(Path(sys.argv[1]))
+from pybernetes.engine.images.store import UnpackingStore
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
+store = UnpackingStore(Path(sys.argv[1]), REAL_OWNERS)
 store.open()
 asyncio.run(Puller(store, "x86_64").pull(parse(sys.argv[2]), ()))
 """
@@ -386,7 +394,7 @@ asyncio.run(Puller(store, "x86_64").pull(parse(sys.argv[2]), ()))
 
 @pytest.mark.invariant
 async def test_killed_pull_does_not_affect_the_next_pull(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     name = registry_.add("app:1", image(BASE, layer(Entry("noise", os.urandom(2 * MIB)))))
     registry_.breaks_after, registry_.resumes = MIB, Event()
@@ -407,7 +415,7 @@ async def test_killed_pull_does_not_affect_the_next_pull(
 
 @pytest.mark.invariant
 async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     pulled = await pull(store, registry_.add("app:1", image(BASE)))
     lock_fd = store.hold(pulled.layers[0])
@@ -417,7 +425,7 @@ async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
     await pull(store, registry_.add("app:2", image(HELLO)))
     os.close(lock_fd)
     (store.layers.path / "boot").write_text("an earlier one")
-    Store(store.path).open()
+    UnpackingStore(store.path, REAL_OWNERS).open()
     store.tidy()
     assert [each.image.id for each in store.images()] == [pulled.id]
     assert [Path(each).name for each in leftovers(store)] == [pulled.layers[0]]
@@ -427,7 +435,7 @@ async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
 
 @pytest.mark.invariant
 async def test_layer_replaced_during_a_flush_does_not_count_as_flushed(
-    store: Store, registry_: ImageRegistry
+    store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     pulled = await pull(store, registry_.add("app:1", image(BASE)))
     with store.layers.exclusive():

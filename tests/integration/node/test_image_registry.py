@@ -13,8 +13,9 @@ import pytest
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import parse
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images.pull import Puller
-from pybernetes.engine.images.store import Store
+from pybernetes.engine.images.store import UnpackingStore
 from pybernetes.testing.ports import free_port
 from tests.support.image_layers import Entry, folder, layer
 from tests.support.waiting import until
@@ -52,7 +53,7 @@ async def registry(directory: Path) -> AsyncIterator[str]:
 
 
 async def test_image_pushed_by_docker_is_pulled_with_basic_auth(tmp_path: Path) -> None:
-    store = Store(tmp_path / "images")
+    store = UnpackingStore(tmp_path / "images", REAL_OWNERS)
     store.open()
     content = layer(folder("srv", 0o1777), Entry("srv/motd", b"hello", mode=0o4711, owner=5))
     docker = ("docker", "--config", str(tmp_path / "docker"))

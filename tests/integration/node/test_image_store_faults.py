@@ -25,8 +25,9 @@ import pytest
 
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.engine.core.manifests import layer_names
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import archives, location
-from pybernetes.engine.images.store import Store, layer_name
+from pybernetes.engine.images.store import UnpackingStore
 from pybernetes.linux.files import sync_file_system
 from pybernetes.operations.images import load_image, prune_images, remove_images
 from tests.support.image_layers import Entry, archive, digest_of, layer
@@ -48,6 +49,7 @@ def tar_of(label: str) -> bytes:
     return layer(*(Entry(*each) for each in files_of(label).items()))
 
 
+layer_name = UnpackingStore(Path("unopened"), REAL_OWNERS).layer_name
 LABELS = [("base", f"runtime{build % 2}", f"build{build}") for build in range(BUILDS)]
 CHAINS = [
     tuple(map(layer_name, layer_names([digest_of(tar_of(each)) for each in labels])))
@@ -120,12 +122,12 @@ def work(spec: ClusterSpec, random: Random, log: Path) -> NoReturn:
             os.write(notes, f"{json.dumps([name, build, False])}\n".encode())
             path = log.with_name(f"{build}.tar")
             if build is not None and random.random() < 0.6:  # as a pull, which flushes later
-                (store := Store(spec.image_store)).open()
+                (store := UnpackingStore(spec.image_store, REAL_OWNERS)).open()
                 asyncio.run(archives.load(store, path, platform.machine(), name))
             elif build is not None:
                 load_image(spec, str(path), name)
                 os.write(notes, f"{json.dumps([name, build, True])}\n".encode())
-            elif Store(spec.image_store).find(name):
+            elif UnpackingStore(spec.image_store, REAL_OWNERS).find(name):
                 list(remove_images(spec, [name]))
             if random.random() < 0.4:
                 prune_images(spec, with_names=False)
@@ -138,7 +140,7 @@ def work(spec: ClusterSpec, random: Random, log: Path) -> NoReturn:
 
 def check(spec: ClusterSpec, possible: dict[str, set[int | None]]) -> None:
     """Compare a cluster's names with the builds that each may have."""
-    (store := Store(spec.image_store)).open()
+    (store := UnpackingStore(spec.image_store, REAL_OWNERS)).open()
     for each in store.layers.path.glob("layers/*"):
         assert {file.name: file.read_bytes() for file in each.iterdir()} == CONTENTS[each.name]
     found = {

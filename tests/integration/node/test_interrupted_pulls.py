@@ -11,9 +11,10 @@ import pytest
 
 from pybernetes.engine.core.references import parse
 from pybernetes.engine.host import directory_locks
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import add, layer_store, layers, store
 from pybernetes.engine.images.pull import Puller
-from pybernetes.engine.images.store import Store, StoredImage
+from pybernetes.engine.images.store import StoredImage, UnpackingStore
 from tests.support.image_layers import Entry, image, layer
 from tests.support.image_registry import ImageRegistry
 from tests.support.interruptions import cancelled_at, changes_of, killed_at
@@ -31,12 +32,12 @@ def name() -> Iterator[str]:
         yield registry.add("app:1", image(*LAYERS))
 
 
-async def pull(store: Store, name: str) -> StoredImage:
+async def pull(store: UnpackingStore, name: str) -> StoredImage:
     return await Puller(store, "x86_64").pull(parse(name), ())
 
 
-def open_store(path: Path) -> Store:
-    store = Store(path)
+def open_store(path: Path) -> UnpackingStore:
+    store = UnpackingStore(path, REAL_OWNERS)
     path.mkdir(exist_ok=True)
     (path / "shared").write_text(str(path / "store"))
     store.open()
@@ -53,7 +54,7 @@ def stored_paths(path: Path) -> list[str]:
     return sorted(name for names in found for name in names)
 
 
-def is_intact(store: Store, pulled: StoredImage) -> bool:
+def is_intact(store: UnpackingStore, pulled: StoredImage) -> bool:
     """Return whether the layers of an image have the expected content."""
     files = ("one/two/file", "one/file")
     paths = [store.layer(each) / file for each, file in zip(pulled.layers, files, strict=True)]

@@ -9,9 +9,10 @@ import pytest
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import parse
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import registry
 from pybernetes.engine.images.pull import Puller
-from pybernetes.engine.images.store import Store
+from pybernetes.engine.images.store import UnpackingStore
 from tests.support.image_layers import image
 from tests.support.image_registry import ImageRegistry, ReceivedRequest
 
@@ -26,8 +27,8 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[ImageRegistry]:
 
 
 @pytest.fixture
-def store(tmp_path: Path) -> Store:
-    (store := Store(tmp_path)).open()
+def store(tmp_path: Path) -> UnpackingStore:
+    (store := UnpackingStore(tmp_path, REAL_OWNERS)).open()
     return store
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.pods.environment import References
 from pybernetes.services.nodeagent.core.pods.security import Security
@@ -36,7 +37,13 @@ def bind(root: Path, volumes: dict[str, Any], *mounted: dict[str, Any]) -> list[
     pod = builders.pod(containers=[container], volumes=pod_volumes)
     sources = list(contents(pod, References(), "", ""))
     volume_mounts = mounts(pod.spec.containers[0], {}, sources)
-    return files.bind(root, "main", volume_mounts, files.prepare(root, sources))
+    return files.bind(
+        root,
+        "main",
+        volume_mounts,
+        files.prepare(root, sources, owners=REAL_OWNERS),
+        owners=REAL_OWNERS,
+    )
 
 
 EMPTY: dict[str, Any] = {"emptyDir": {}}
@@ -133,7 +140,7 @@ async def test_image_volume_is_mounted_or_reported_as_unsupported(bench: Bench, 
     for _ in range(2):
         image_layers = await bench.runtime.image_layers(bench.uid, config)
     try:
-        source = layers.mount(image_layers, root / "files")
+        source = layers.mount(image_layers, root / "files", REAL_OWNERS)
         bound = BoundMount(str(source), "/files", read_only=True)
         [program] = await bench.run("ls /files/bin/sh", mounts=[bound])
         assert program == "/files/bin/sh"
@@ -164,7 +171,7 @@ async def test_block_volume_appears_as_a_device(bench: Bench, root: Path, disk: 
     container = builders.pod(
         containers=[{"name": "main", "volumeDevices": [{"name": "disk", "devicePath": "/dev/xda"}]}]
     ).spec.containers[0]
-    block_devices = devices(container, files.prepare(root, sources))
+    block_devices = devices(container, files.prepare(root, sources, owners=REAL_OWNERS))
     write = "head -n 1 /dev/xda; printf second | dd of=/dev/xda conv=notrunc,fsync 2>/dev/null"
     assert await bench.run(write, devices=block_devices) == ["first"]
     with open(disk, "rb") as device:

@@ -14,8 +14,9 @@ from pybernetes.cluster.spec import ClusterSpec, save
 from pybernetes.component.clock import FakeClock, SystemClock
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import load, location
-from pybernetes.engine.images.store import Store
+from pybernetes.engine.images.store import UnpackingStore
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
@@ -58,8 +59,8 @@ def contents(directory: Path | None = None) -> list[str]:
     return sorted(each.name for each in directory.glob("layers/*/*"))
 
 
-def opened(path: Path) -> Store:
-    (store := Store(path)).open()
+def opened(path: Path) -> UnpackingStore:
+    (store := UnpackingStore(path, REAL_OWNERS)).open()
     return store
 
 
@@ -113,7 +114,7 @@ def test_a_deleted_store_costs_only_another_load(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (cluster := Cluster(tmp_path / "one", capsys)).load("app:1", "base")
-    shutil.rmtree(Store(cluster.path / "images").layers.path)
+    shutil.rmtree(UnpackingStore(cluster.path / "images", REAL_OWNERS).layers.path)
     assert cluster.names() == []
     cluster.load("app:1", "base")
     assert (cluster.names(), contents()) == (["app:1"], ["base"])
@@ -123,7 +124,7 @@ def test_the_least_recently_used_layers_of_no_cluster_go_first(tmp_path: Path) -
     for name in ("old", "new", "reused", "kept"):
         load.load(tmp_path / name, write(tmp_path / "a.tar", "app:1", named(name)), "")
     for age_s, name in enumerate(("new", "old", "reused", "kept")):
-        (entry,) = Store(tmp_path / name).images()
+        (entry,) = UnpackingStore(tmp_path / name, REAL_OWNERS).images()
         store = opened(tmp_path / name)
         os.utime(store.layers.path / "flushed" / entry.image.layers[0], (0, 100 - age_s))
     load.load(tmp_path / "later", write(tmp_path / "a.tar", "app:1", named("reused")), "")

@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.images.store import Store
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
+from pybernetes.engine.images.store import UnpackingStore
 from pybernetes.engine.shim.traced import processors
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from tests.support.gvisor import AS_NOBODY
@@ -188,7 +189,7 @@ def test_the_numbers_of_the_calls_are_libseccomps(processor: processors.Processo
 async def _main(directory: Path, kind: str, *images: str) -> object:
     if kind != "pull":
         return await outputs(kind, directory, list(images))
-    (store := Store(directory / "images")).open()
+    (store := UnpackingStore(directory / "images", REAL_OWNERS)).open()
     return str(store.layer((await pull(store, images[0])).layers[0]))
 
 

@@ -12,6 +12,7 @@ import orjson
 
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.uninterrupted import in_thread
 
 from ...core.pods.observed import Image
@@ -87,9 +88,10 @@ class DockerImages:
     async def unpack(self, id: str, directory: Path) -> Sequence[Path]:
         """Export an image and unpack it, once; return its layers. Raises StartError."""
         from pybernetes.engine.images.archives import load  # imported lazily: few nodes need it
-        from pybernetes.engine.images.store import Store
+        from pybernetes.engine.images.store import UnpackingStore
 
-        store, name = Store(directory), f"localhost/volume:{id.partition(':')[2]}"
+        store = UnpackingStore(directory, REAL_OWNERS)
+        name = f"localhost/volume:{id.partition(':')[2]}"
         await in_thread(store.open, may_share=False)
         if (stored := await in_thread(store.find_intact, name)) is None:
             archive = directory / "export.tar"

@@ -17,9 +17,9 @@ from pybernetes.engine.core.configuration import anonymous_volumes, arguments
 from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import Reference
-from pybernetes.engine.host import recording
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.images.layer_store import is_recorded
-from pybernetes.engine.images.store import DamagedImage, Store, StoredImage
+from pybernetes.engine.images.store import DamagedImage, StoredImage, UnpackingStore
 from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
 from pybernetes.primitives.cached import cached_property
@@ -77,11 +77,12 @@ class ImageRoot:
 class LocalImages:
     """Finds images, pulls those that are missing, and removes them."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, owners: OwnerKeeping) -> None:
         self._mode = config.images
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
-        self.store = Store((config.image_dir or config.data_dir / "images").absolute())
+        directory = config.image_dir or config.data_dir / "images"
+        self.store = UnpackingStore(directory.absolute(), owners)
         self._pulls = Pulls(config.docker_login)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._chores: set[Callable[[], None]] = set()
@@ -90,8 +91,7 @@ class LocalImages:
         """When the recent checks of large images were requested, by image ID."""
 
     async def start(self) -> None:
-        """Open the store, after finding out how it keeps owners."""
-        recording.detect()
+        """Open the store."""
         if self._mode != NEVER:
             await in_thread(self.store.open)
             if self.store.layers.is_shared:  # it holds private images
@@ -156,7 +156,7 @@ class LocalImages:
         self.store.use(image)
         if (name := reference_of(config.image)).digest:  # it now keeps the image, as a tag does
             await in_thread(self.store.tag, image, [str(name)])
-        if recording.is_on() or not is_recorded(self.store.layer(image.layers[0])):
+        if self.store.owners.are_recorded or not is_recorded(self.store.layer(image.layers[0])):
             return image
         from pybernetes.engine.images.layers import ensure_real  # only after leaving the tracer
 

@@ -28,8 +28,9 @@ from pybernetes.engine.client import (
 )
 from pybernetes.engine.container import Container
 from pybernetes.engine.exec import ProcessExec
-from pybernetes.engine.host import recording, user_namespace
+from pybernetes.engine.host import user_namespace
 from pybernetes.engine.host.container_files import remove
+from pybernetes.engine.host.owner_keeping import detect_owner_keeping
 from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.engine.logs import read_log
 from pybernetes.engine.spec import Spec
@@ -100,7 +101,8 @@ class ProcessRuntime(ContainerRuntime):
         self._no_holder = failure(config.rootless_network)
         self._ports = high_ports.of(config.rootless_network)
         self.shares_network = not self._privileged and self._holder is None
-        self._images = LocalImages(config)
+        self.owners = detect_owner_keeping()
+        self._images = LocalImages(config, self.owners)
         self._mounted: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
         self._network = asyncio.Lock()
@@ -303,7 +305,7 @@ class ProcessRuntime(ContainerRuntime):
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                known = recording.cause  # its files have records until this agent restarts
+                known = self.owners.traced_because  # files have records until the agent restarts
                 return known if known or self._privileged else await self._engine.restriction()
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
@@ -389,7 +391,7 @@ class ProcessRuntime(ContainerRuntime):
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Return an image's layers, locked until the sandbox is removed. Raises StartError."""
-        refuse("volumes", None if recording.is_on() else await self._restriction())
+        refuse("volumes", None if self.owners.are_recorded else await self._restriction())
         with ExitStack() as locks:
             layers = await self._images.layers_of(config, locks, emit)
             PodFiles(self._root / uid).add_volume_layers(layers)

@@ -22,6 +22,7 @@ import msgspec
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Secret
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.linux import mounting
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery import quantity
@@ -69,7 +70,10 @@ class _VolumeRecord(msgspec.Struct, array_like=True, frozen=True):
 class CsiMounter:
     """Mounts pods' CSI volumes through this node's drivers."""
 
-    def __init__(self, client: ObjectsClient, config: Config, registry: Registry) -> None:
+    def __init__(
+        self, client: ObjectsClient, config: Config, registry: Registry, owners: OwnerKeeping
+    ) -> None:
+        self._owners = owners
         self._client = client
         self._config = config
         self._registry = registry
@@ -118,7 +122,7 @@ class CsiMounter:
             return target
         if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(volume, csi_driver):
             policy = fs_group_policy(pod)
-            await in_thread(ownership.ensure, target, group, policy=policy)
+            await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
         _write_record(target, record())
         return target
 

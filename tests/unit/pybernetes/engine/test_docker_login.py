@@ -9,6 +9,7 @@ from contextlib import ExitStack
 import pytest
 
 from pybernetes.engine.core.references import parse
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import docker_login
 from pybernetes.engine.images.docker_login import DockerLogin
 from pybernetes.services.nodeagent.config import Config
@@ -115,7 +116,7 @@ async def test_a_missing_helper_and_a_broken_store_are_reported_in_events(config
     with ImageRegistry() as registry, ExitStack() as locks:
         container = ContainerConfig(name="main", attempt=0, image=registry.add("app:1", image()))
         with pytest.raises(StartError) as error:
-            await LocalImages(config).root_of(container, locks, events.__setitem__)
+            await LocalImages(config, REAL_OWNERS).root_of(container, locks, events.__setitem__)
     assert error.value.reason == "ErrImagePull"
     assert "docker-credential-gone is not on" in events["FailedToRetrieveDockerLogin"]
     assert "cannot store the image: [Errno 17]" in events["Failed"]

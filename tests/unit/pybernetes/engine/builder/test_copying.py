@@ -13,6 +13,7 @@ from pybernetes.engine.builder.core.patterns import IgnoreRules
 from pybernetes.engine.builder.core.settings import Settings
 from pybernetes.engine.builder.core.steps import parse_step
 from pybernetes.engine.builder.files import of_context, of_layers
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from tests.support.image_layers import Entry, layer
 
 GROUP = os.getegid()
@@ -35,7 +36,10 @@ def members(tmp_path):
     (tmp_path / "context/p.tar").write_bytes(layer(Entry("implied/f")))
     os.chown(tmp_path / "image/shared", -1, GROUP)
     (tmp_path / "image/shared").chmod(0o2775)
-    trees = of_context(tmp_path / "context", IgnoreRules(()), ()), of_layers([tmp_path / "image"])
+    trees = (
+        of_context(tmp_path / "context", IgnoreRules(()), ()),
+        of_layers([tmp_path / "image"], REAL_OWNERS),
+    )
 
     def of(line):
         step = applied(line)[1]

@@ -12,9 +12,10 @@ import pytest
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.engine.host import tree_stream
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.host.tree_stream import Data, Entry
 from pybernetes.engine.images.layers import UNPACK
-from pybernetes.engine.images.pack import packed
+from pybernetes.engine.images.pack import pack_layer
 from pybernetes.operations.backup import parts
 
 NAMES = (b"a", b"-rf", b"two words", b"new\nline", b"\xff\xfe", b"x" * 255, "é".encode(), b"...")
@@ -134,7 +135,7 @@ def test_layers_survive(tmp_path: Path, seed: int) -> None:
     for name in "ab":
         (tmp_path / name).mkdir()
     fill(bytes(tmp_path / "a"), random.Random(seed), [])
-    tar = b"".join(packed(tmp_path / "a"))
+    tar = b"".join(pack_layer(tmp_path / "a", REAL_OWNERS))
     command = (sys.executable, "-c", UNPACK, tmp_path / "b", str(1 << 40), "")
     subprocess.run(command, input=tar, check=True, capture_output=True)
     assert described(tmp_path / "b", holes=False) == described(tmp_path / "a", holes=False)

@@ -3,8 +3,6 @@
 import os
 import stat
 import struct
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -12,9 +10,9 @@ import pytest
 from pybernetes.engine.host import (
     file_worker,
     recorded_volumes,
-    recording,
     volume_owners,
 )
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership
 from pybernetes.linux.users import ID_MAX, Ids
@@ -25,13 +23,7 @@ from pybernetes.services.nodeagent.volumes import files, ownership
 pytestmark = [pytest.mark.invariant, pytest.mark.needs("root")]
 CAPABILITY, NET_RAW = "security.capability", struct.pack("<5I", 0x2000001, 1 << 13, 0, 0, 0)
 REAL = {".": "0:0:777", "d": "999:998:500", "d/link": "999:998:777", "d/program": "7:8:4111"}
-
-
-@contextmanager
-def traced() -> Iterator[None]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(recording, "cause", APPARMOR)
-        yield
+TRACED = OwnerKeeping(traced_because=APPARMOR)
 
 
 @pytest.fixture
@@ -39,9 +31,11 @@ def volume(tmp_path: Path) -> Path:
     return tmp_path / "local-volumes" / "pv"
 
 
-def mount(volume: Path, group: int | None = None, policy: str = "") -> None:
+def mount(volume: Path, group: int | None = None, policy: str = "", owners=REAL_OWNERS) -> None:
     content = Local("data", str(volume), may_create=True)
-    files.prepare(volume.parents[1] / "volumes" / "pod", [content], group, policy=policy)
+    files.prepare(
+        volume.parents[1] / "volumes" / "pod", [content], group, policy=policy, owners=owners
+    )
 
 
 def write_as_tracer(volume: Path) -> None:
@@ -65,8 +59,7 @@ def recorded(volume: Path) -> dict[str, bytes]:
 
 
 def test_the_records_of_a_volume_and_its_clone_become_real(volume: Path) -> None:
-    with traced():
-        mount(volume)
+    mount(volume, owners=TRACED)
     write_as_tracer(volume)
     file_worker.copy(volume, volume.with_name(".clone"), clone := volume.with_name("clone"))
     for each in (volume, clone):
@@ -80,8 +73,7 @@ def test_the_records_of_a_volume_and_its_clone_become_real(volume: Path) -> None
 @pytest.mark.parametrize("call", ["chown", "setxattr", "chmod", "removexattr"])
 @pytest.mark.parametrize("after", range(2))
 def test_an_interrupted_conversion_is_repeated(volume: Path, call: str, after: int) -> None:
-    with traced():
-        mount(volume)
+    mount(volume, owners=TRACED)
     write_as_tracer(volume)
     original, calls = getattr(os, call), []
 
@@ -101,8 +93,7 @@ def test_an_interrupted_conversion_is_repeated(volume: Path, call: str, after: i
 
 
 def test_without_real_ids_only_the_modes_are_applied(volume: Path) -> None:
-    with traced():
-        mount(volume)
+    mount(volume, owners=TRACED)
     write_as_tracer(volume)
     recorded_volumes.realize(volume, Ids(0, 0))
     assert real(volume) == {name: f"0:0:{each.split(':')[2]}" for name, each in REAL.items()}
@@ -111,14 +102,12 @@ def test_without_real_ids_only_the_modes_are_applied(volume: Path) -> None:
 @pytest.mark.parametrize("was_traced", [False, True])
 def test_the_records_of_an_isolated_container_never_apply(volume: Path, was_traced: bool) -> None:
     if was_traced:
-        with traced():
-            mount(volume)
+        mount(volume, owners=TRACED)
     mount(volume)
     write_as_tracer(volume)
     before = real(volume)
     mount(volume)
-    with traced():
-        mount(volume)
+    mount(volume, owners=TRACED)
     mount(volume)
     assert real(volume) == before
     assert CAPABILITY not in os.listxattr(volume / "d/program")
@@ -127,15 +116,14 @@ def test_the_records_of_an_isolated_container_never_apply(volume: Path, was_trac
 def test_fs_group_changes_records_and_leaves_older_files_to_every_user(volume: Path) -> None:
     mount(volume)
     (volume / "old").mkdir(0o700)
-    with traced():
-        mount(volume)
-        write_as_tracer(volume)
-        mount(volume, 5, ownership.ON_ROOT_MISMATCH)
-        wanted = {".": b"0:5:2777", "d": b"999:5:2770", "d/program": b"7:5:4771"}
-        assert (recorded(volume), real(volume)["old"]) == (wanted, "0:0:700")
-        ownership_records.write(volume / "d", Ownership(999, 998, stat.S_IFDIR | 0o700))
-        mount(volume, 5, ownership.ON_ROOT_MISMATCH)
-        assert recorded(volume)["d"] == b"999:998:0700"
+    mount(volume, owners=TRACED)
+    write_as_tracer(volume)
+    mount(volume, 5, ownership.ON_ROOT_MISMATCH, owners=TRACED)
+    wanted = {".": b"0:5:2777", "d": b"999:5:2770", "d/program": b"7:5:4771"}
+    assert (recorded(volume), real(volume)["old"]) == (wanted, "0:0:700")
+    ownership_records.write(volume / "d", Ownership(999, 998, stat.S_IFDIR | 0o700))
+    mount(volume, 5, ownership.ON_ROOT_MISMATCH, owners=TRACED)
+    assert recorded(volume)["d"] == b"999:998:0700"
     mount(volume)
     assert volume_owners.has_one_owner(volume)
 
@@ -143,6 +131,5 @@ def test_fs_group_changes_records_and_leaves_older_files_to_every_user(volume: P
 def test_an_older_volume_that_its_user_has_closed_is_not_given_to_root(volume: Path) -> None:
     mount(volume)
     volume.chmod(0o700)
-    with traced():
-        mount(volume, 5)
+    mount(volume, 5, owners=TRACED)
     assert (recorded(volume), real(volume)) == ({}, {".": "0:0:700"})

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, Pod, Secret
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.pods.environment import (
     ConfigError,
@@ -67,17 +68,23 @@ def bind(root: Path, subject: Pod, references: References = OBJECTS) -> list[Bou
     """Return the bind mounts of the pod's container."""
     resolved = resolve(subject, references)
     container_mounts = mounts(subject.spec.containers[0], {}, resolved)
-    return files.bind(root, "main", container_mounts, files.prepare(root, resolved))
+    return files.bind(
+        root,
+        "main",
+        container_mounts,
+        files.prepare(root, resolved, owners=REAL_OWNERS),
+        owners=REAL_OWNERS,
+    )
 
 
 def test_config_map_volume_is_updated_atomically(root: Path) -> None:
     subject = pod(volumes=[CONFIG])
-    directory = files.prepare(root, resolve(subject))["config"]
+    directory = files.prepare(root, resolve(subject), owners=REAL_OWNERS)["config"]
     assert (directory / "file").read_text() == "text"
     assert (directory / "file").stat().st_mode & 0o777 == 0o400
     before = os.readlink(directory / "..data")
     changed = References(config_maps={"settings": ConfigMap(data={"file": "new"})})
-    files.prepare(root, resolve(subject, changed))
+    files.prepare(root, resolve(subject, changed), owners=REAL_OWNERS)
     assert os.readlink(directory / "..data") != before
     assert [each.name for each in directory.iterdir() if not each.name.startswith("..")] == ["file"]
     assert (directory / "file").read_text() == "new"
@@ -86,11 +93,11 @@ def test_config_map_volume_is_updated_atomically(root: Path) -> None:
 @pytest.mark.parametrize("links", [0, 1])
 def test_interrupted_update_is_completed(root: Path, links: int) -> None:
     subject = pod(volumes=[CONFIG])
-    directory = files.prepare(root, resolve(subject))["config"]
+    directory = files.prepare(root, resolve(subject), owners=REAL_OWNERS)["config"]
     (directory / "..begun").mkdir()
     for link in [directory / "file"][:links]:
         link.unlink()
-    files.prepare(root, resolve(subject))
+    files.prepare(root, resolve(subject), owners=REAL_OWNERS)
     current = os.readlink(directory / "..data")
     assert {each.name for each in directory.iterdir()} == {"A", "file", "..data", current}
     assert (directory / "file").read_text() == "text"
@@ -100,15 +107,18 @@ def test_interrupted_update_is_completed(root: Path, links: int) -> None:
 def test_secret_volume_is_on_tmpfs_unless_an_older_agent_put_it_on_disk(root: Path) -> None:
     subject = pod(volumes=[{"name": "keys", "secret": {"secretName": "password"}}])
     (root / "keys").mkdir(parents=True)
-    atomic.write(root / "keys", [File("key", b"before", 0o600)], None)
-    assert files.prepare(root, resolve(subject)) == {"keys": root / "keys"}
+    atomic.write(root / "keys", [File("key", b"before", 0o600)], None, REAL_OWNERS)
+    assert files.prepare(root, resolve(subject), owners=REAL_OWNERS) == {"keys": root / "keys"}
     assert (root / "keys" / "key").read_text() == "secret"
     files.remove(root)
-    volume_path = files.prepare(root, resolve(subject))["keys"]
+    volume_path = files.prepare(root, resolve(subject), owners=REAL_OWNERS)["keys"]
     assert (volume_path / "key").read_text() == "secret"
     assert mounting.mount_of(volume_path).type == "tmpfs"
     other = root.with_name("v")
-    assert mounting.mount_of(files.prepare(other, resolve(subject))["keys"]).type == "tmpfs"
+    assert (
+        mounting.mount_of(files.prepare(other, resolve(subject), owners=REAL_OWNERS)["keys"]).type
+        == "tmpfs"
+    )
     data_dir = root.parents[1]
     assert files.pods(data_dir) == {"u", "v"}
     files.remove(other)
@@ -185,7 +195,7 @@ def test_memory_empty_dir_is_capped_by_size_limit_and_pod_memory() -> None:
 
 def test_empty_dir_usage_is_measured_and_checked_against_size_limit(root: Path) -> None:
     subject = pod(volumes=[CONFIG, {"name": "work", "emptyDir": {"sizeLimit": "64Ki"}}])
-    files.prepare(root, resolve(subject))
+    files.prepare(root, resolve(subject), owners=REAL_OWNERS)
     (root / "work" / "file").write_bytes(b"x" * 100_000)
     (root / "work" / "again").hardlink_to(root / "work" / "file")
     (root / "work" / "out").symlink_to("/")
@@ -205,7 +215,7 @@ def test_fs_group_owns_the_files_of_a_volume(root: Path) -> None:
         volumes=[{"name": "config", "configMap": config}, WORK],
         securityContext={"fsGroup": 4321},
     )
-    volume_paths = files.prepare(root, resolve(subject), fs_group(subject))
+    volume_paths = files.prepare(root, resolve(subject), fs_group(subject), owners=REAL_OWNERS)
 
     def ownership_of(path: Path) -> tuple[int, int, int]:
         stat_result = path.stat()
@@ -266,11 +276,11 @@ def test_invalid_volume_mount_gives_a_descriptive_error(root: Path) -> None:
 
 
 def test_sub_path_inherits_the_volumes_mode_and_cannot_escape_it(root: Path) -> None:
-    volume_paths = files.prepare(root, resolve(pod(volumes=[WORK])))
+    volume_paths = files.prepare(root, resolve(pod(volumes=[WORK])), owners=REAL_OWNERS)
 
     def path(sub_path: str) -> Path:
         mount = Mount("work", "/x", sub_path, read_only=False)
-        [bound] = files.bind(root, "main", [mount], volume_paths)
+        [bound] = files.bind(root, "main", [mount], volume_paths, owners=REAL_OWNERS)
         return Path(bound.source)
 
     assert path("a/b").stat().st_mode & 0o777 == 0o777
@@ -304,7 +314,7 @@ def test_sub_path_swapped_for_a_symlink_does_not_escape(root: Path, tmp_path: Pa
 def test_recursive_read_only_applies_to_submounts(root: Path) -> None:
     mounted = {"name": "work", "mountPath": "/x", "readOnly": True, "recursiveReadOnly": "Enabled"}
     subject = pod({"volumeMounts": [mounted]}, volumes=[WORK])
-    below = files.prepare(root, resolve(subject))["work"] / "below"
+    below = files.prepare(root, resolve(subject), owners=REAL_OWNERS)["work"] / "below"
     below.mkdir()
     mounting.mount("tmpfs", below, "tmpfs")
     [bound] = bind(root, subject)
@@ -353,8 +363,8 @@ def test_image_volume_is_a_read_only_overlay_of_its_layers(root: Path, tmp_path:
         (layer / "all").write_text(str(number))
         (layer / layer.name).touch()
     for layer_subset in (layer_dirs, layer_dirs[2:]):
-        volume_path = layers.mount(layer_subset, root / str(len(layer_subset)))
-        layers.mount(layer_subset, volume_path)
+        volume_path = layers.mount(layer_subset, root / str(len(layer_subset)), REAL_OWNERS)
+        layers.mount(layer_subset, volume_path, REAL_OWNERS)
         assert (volume_path / "all").read_text() == str(3 - len(layer_subset))
         assert set(os.listdir(volume_path)) == {"all", *(each.name for each in layer_subset)}
         with pytest.raises(OSError, match="Read-only"):
@@ -383,12 +393,12 @@ def test_volumes_are_recreated_after_a_reboot(root: Path) -> None:
     secret = {"name": "keys", "secret": {"secretName": "password"}}
     memory = {"name": "memory", "emptyDir": {"medium": "Memory"}}
     subject = pod(volumes=[WORK, secret, memory])
-    before = files.prepare(root, resolve(subject))
+    before = files.prepare(root, resolve(subject), owners=REAL_OWNERS)
     for volume_path in before.values():
         (volume_path / "own").touch()
     mounting.unmount_below(root.parents[1])
     assert files.pods(root.parents[1]) == {"u"}
-    assert files.prepare(root, resolve(subject)) == before
+    assert files.prepare(root, resolve(subject), owners=REAL_OWNERS) == before
     assert {name: (volume_path / "own").exists() for name, volume_path in before.items()} == {
         "work": True,
         "keys": False,
@@ -400,9 +410,13 @@ def test_volumes_are_recreated_after_a_reboot(root: Path) -> None:
 @needs_root
 def test_sub_path_of_a_memory_volume_inherits_the_fs_group(root: Path) -> None:
     memory = {"name": "memory", "emptyDir": {"medium": "Memory"}}
-    volume_paths = files.prepare(root, resolve(pod(volumes=[memory])), 123)
+    volume_paths = files.prepare(root, resolve(pod(volumes=[memory])), 123, owners=REAL_OWNERS)
     [bound] = files.bind(
-        root, "main", [Mount("memory", "/x", "part", read_only=False)], volume_paths
+        root,
+        "main",
+        [Mount("memory", "/x", "part", read_only=False)],
+        volume_paths,
+        owners=REAL_OWNERS,
     )
     for path in (volume_paths["memory"], Path(bound.source)):
         assert (path.stat().st_gid, path.stat().st_mode & 0o7777) == (123, 0o3777)
@@ -417,13 +431,19 @@ def test_propagation_from_a_private_mount_warns_unless_it_is_bidirectional(
     try:
         mounting.mount("none", disk, flags=mounting.MS.PRIVATE)
         mount, warnings = Mount("v", "/v", "", False, propagation="HostToContainer"), list[str]()
-        assert files.bind(root, "main", [mount], {"v": disk}, warnings.append) == [
-            BoundMount(str(disk), "/v")
-        ]
+        assert files.bind(
+            root, "main", [mount], {"v": disk}, warnings.append, owners=REAL_OWNERS
+        ) == [BoundMount(str(disk), "/v")]
         assert [each.split("`")[1] for each in warnings] == [f"mount --make-rshared {disk}"]
         assert not mounting.mount_of(disk).is_shared
         with pytest.raises(ConfigError, match="not a shared mount; on the host, run"):
-            files.bind(root, "main", [replace(mount, propagation="Bidirectional")], {"v": disk})
+            files.bind(
+                root,
+                "main",
+                [replace(mount, propagation="Bidirectional")],
+                {"v": disk},
+                owners=REAL_OWNERS,
+            )
     finally:
         mounting.unmount(disk)
 

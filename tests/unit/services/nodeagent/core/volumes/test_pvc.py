@@ -9,6 +9,7 @@ import pytest
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.contracts import local_volumes
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.rules import volumes as words
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.core.volumes.contents import contents
@@ -50,7 +51,9 @@ def test_local_pv_directory_is_created_once_and_keeps_its_data(tmp_path: Path) -
     path = tmp_path / "kept" / "pv"
     for text in ("first", "second"):
         resolved = list(contents(pod(), references(path), "", ""))
-        volume_paths = volumes.prepare(tmp_path / "pod", resolved, group=os.getgid())
+        volume_paths = volumes.prepare(
+            tmp_path / "pod", resolved, group=os.getgid(), owners=REAL_OWNERS
+        )
         assert volume_paths == {"v": path}
         with (path / "log").open("a") as log:
             log.write(text)
@@ -115,7 +118,7 @@ def test_host_path_is_created_or_checked_according_to_its_type(tmp_path: Path) -
 
     def prepare(name: str, type_: str) -> Path:
         host = Host("v", str(tmp_path / name), type_)
-        return volumes.prepare(tmp_path / "pod", [host])["v"]
+        return volumes.prepare(tmp_path / "pod", [host], owners=REAL_OWNERS)["v"]
 
     assert prepare("any/new", "").is_dir()
     assert prepare("made", "DirectoryOrCreate").is_dir()
@@ -151,5 +154,5 @@ def test_fs_group_applies_only_with_a_single_writer_access_mode(
 
 def test_pvc_directory_is_accessible_to_containers_but_not_host_users(tmp_path: Path) -> None:
     path = tmp_path / "local-volumes" / "pv"
-    volumes.prepare(tmp_path / "pod", contents(pod(), references(path), "", ""))
+    volumes.prepare(tmp_path / "pod", contents(pod(), references(path), "", ""), owners=REAL_OWNERS)
     assert [each.stat().st_mode & 0o777 for each in (path.parent, path)] == [0o700, 0o777]
