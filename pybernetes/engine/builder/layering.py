@@ -13,7 +13,6 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, check_layer_count, digest_of
-from ..host import usage
 from ..images import layers
 from ..images.pack import pack_layer
 from ..images.store import EMPTY_LAYER, UnpackingStore
@@ -154,9 +153,9 @@ class Layering:
             return await self._create(pack_layer(changes, self.store.owners), below)
         if shutil.disk_usage(changes).free < layers.FREE_BYTES_MIN:
             raise ValueError("not enough disk space for the layer")
-        blob = Blob(digest_of(os.urandom(32)), (await in_thread(usage.of_directory, changes)).bytes)
-        name = await layers.adopt(self.store, changes, below.names, blob.digest, self.locks)
-        return _record(name, blob)
+        diff_id = digest_of(os.urandom(32))
+        name = await layers.adopt(self.store, changes, below.names, diff_id, self.locks)
+        return _record(name, Blob(diff_id, await in_thread(self.store.layers.size_bytes, name)))
 
     async def _download(self, step: Copy, stack: ExitStack) -> dict[str, str]:
         files = {}

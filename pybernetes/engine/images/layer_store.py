@@ -86,6 +86,8 @@ class LayerStore:
     def __init__(self, path: Path, *, is_shared: bool = True) -> None:
         self.path = path
         self.is_shared = is_shared
+        self._unflushed_sizes: dict[str, int] = {}
+        """The layers that were measured since the last `flush`, which needs their sizes again."""
 
     def open(self) -> None:
         """Create the directories, and after a reboot discard the layers that were not flushed."""
@@ -218,8 +220,12 @@ class LayerStore:
         """Return a layer's size on disk; this may be slow until it is flushed."""
         with suppress(FileNotFoundError, ValueError):
             return int(self._marker(layer).read_text())
+        if known_size := self._unflushed_sizes.get(layer):
+            return known_size
         with suppress(FileNotFoundError):
-            return usage.of_directory(self.layer(layer)).bytes
+            size = usage.of_directory(self.layer(layer)).bytes
+            self._unflushed_sizes[layer] = size
+            return size
         return 0
 
     # --- all layers ---------------------------------------------------------------------------
@@ -229,6 +235,7 @@ class LayerStore:
         new = {name: self._identity(name) for name in self.names() if not self._is_settled(name)}
         if new:
             sizes = {name: self.size_bytes(name) for name in new}
+            self._unflushed_sizes.clear()
             sync_file_system(self.path)
             with self.exclusive():
                 for name, identity in new.items():
@@ -259,10 +266,13 @@ class LayerStore:
         def choose(unreferenced: set[str]) -> set[str]:
             if not (unreferenced and keep_bytes):
                 return unreferenced
-            others = unreferenced - self.of_builds()
             unwanted = {
-                x for x in others if x in released or COPY.fullmatch(x) or not self.is_shared
+                name
+                for name in unreferenced
+                if name in released or COPY.fullmatch(name) or not self.is_shared
             }
+            if unwanted:  # most sweeps of a shared store need not read the build cache's records
+                unwanted -= self.of_builds()
             cached = filter(None, map(self._cached, unreferenced - unwanted))
             return unwanted | surplus_layers(cached, keep_bytes)
 

@@ -18,6 +18,7 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.files import DIRECTORY_FLAGS
 from pybernetes.linux.users import Ids
 from pybernetes.linux.xattrs import xattr_names
+from pybernetes.primitives.batches import batches
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
@@ -151,15 +152,9 @@ async def adopt(
 
 async def streamed(pieces: Pieces) -> AsyncGenerator[bytes, None]:
     """Yield in chunks what a blocking generator yields."""
-
-    def take() -> bytes:
-        chunk = bytearray()
-        while len(chunk) < CHUNK_BYTES and (piece := next(pieces, None)) is not None:
-            chunk += piece
-        return bytes(chunk)
-
+    chunks = map(b"".join, batches(pieces, CHUNK_BYTES))
     with closing(pieces):
-        while chunk := await in_thread(take):
+        while chunk := await in_thread(lambda: next(chunks, b"")):
             yield chunk
 
 

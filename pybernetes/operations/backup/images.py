@@ -21,6 +21,7 @@ from pybernetes.engine.host.owner_keeping import REAL_OWNERS, detect_owner_keepi
 from pybernetes.engine.images import layer_store, layers
 from pybernetes.engine.images.pack import pack_layer
 from pybernetes.engine.images.store import OWNERS, Store, StoredImage, UnpackingStore, has_owners
+from pybernetes.primitives.batches import batches
 
 from . import parts
 
@@ -90,7 +91,7 @@ def _pack_layer(directory: Path, number: int) -> Layer:
 
     def contents() -> Iterator[bytes]:
         # A layer with records is recognised by its name.
-        for batch in parts.batches(pack_layer(directory, REAL_OWNERS)):
+        for batch in batches(pack_layer(directory, REAL_OWNERS), parts.FRAME_BYTES):
             digest.update(content := b"".join(batch))
             yield content
 

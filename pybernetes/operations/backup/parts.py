@@ -22,6 +22,7 @@ import msgspec
 from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.prctl import die_with_parent
+from pybernetes.primitives.batches import batches
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -40,19 +41,6 @@ Places = Mapping[str, Sequence[tuple[int, int]]]
 """The offset and size of each frame in an archive, by part."""
 Frames = Generator[tuple[str, bytes], None, None]
 """Frames, each with its part."""
-
-
-def batches(pieces: Iterable[bytes]) -> Iterator[list[bytes]]:
-    """Group a stream's pieces by frame."""
-    batch: list[bytes] = []
-    size = 0
-    for each in pieces:
-        batch.append(each)
-        if (size := size + len(each)) >= FRAME_BYTES:
-            yield batch
-            batch, size = [], 0
-    if batch:
-        yield batch
 
 
 def compressed(contents: Iterable[bytes]) -> Iterator[bytes]:
@@ -104,7 +92,8 @@ class Source:
 def emit_values(part: str, values: Iterable[object]) -> None:
     """In `pack`, write a part for `Source.values`."""
     encode = msgspec.msgpack.encode
-    emit(part, (encode([*map(msgspec.Raw, each)]) for each in batches(map(encode, values))))
+    frames = batches(map(encode, values), FRAME_BYTES)
+    emit(part, (encode([*map(msgspec.Raw, frame)]) for frame in frames))
 
 
 def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
