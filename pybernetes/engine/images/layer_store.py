@@ -26,7 +26,13 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.linux import ownership_records, users
-from pybernetes.linux.files import names_in, replace_file, sync_directory, sync_file_system
+from pybernetes.linux.files import (
+    names_in,
+    replace_file,
+    stop_inheritance,
+    sync_directory,
+    sync_file_system,
+)
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.xattrs import xattr_names
 from pybernetes.primitives.dataclass import dataclass
@@ -142,6 +148,8 @@ class LayerStore:
         exists, has_leftovers = self.layer(layer).exists(), any(path.iterdir())
         if not exists and not has_leftovers:
             self._marker(layer).unlink(missing_ok=True)  # the layer was deleted by hand
+            # Every layer and every file of a build starts here, also in a store that has an ACL.
+            stop_inheritance(path)
             path.chmod(0o755)
             return path, descriptor
         self.abandon(path, descriptor)
