@@ -6,12 +6,16 @@ from typing import Final
 
 from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import can_have_record
+from pybernetes.linux.users import Ids
+from pybernetes.linux.xattrs import CAPABILITY
 
 from . import tree_stream
 
 PREFIX: Final = ownership_records.PREFIX.encode()
 STAT: Final = ownership_records.STAT.encode()
-CAPABILITY: Final = b"security.capability"
+REAL_CAPABILITY: Final = CAPABILITY.encode()
+RECORDED_CAPABILITY: Final = PREFIX + REAL_CAPABILITY
+ROOT: Final = Ids(uid=0, gid=0)
 
 
 def as_seen(
@@ -21,25 +25,40 @@ def as_seen(
 
     This user's other files are root's, or their directory's if they cannot have a record.
     """
-    owners, is_recorded = [(0, 0)], False
-    for each in records:
-        if isinstance(each, tree_stream.Entry) and each.depth == 0:
-            is_recorded = os.fsdecode(each.name) in names
-        if isinstance(each, tree_stream.Entry) and is_recorded:
-            if record := ownership_records.parse(dict(each.xattrs).get(STAT, b""), each.mode):
-                each.uid, each.gid, each.mode = record
-            elif each.uid == os.geteuid():
-                each.uid, each.gid = owners[0 if can_have_record(each.mode) else each.depth]
-            owners[each.depth + 1 :] = [(each.uid, each.gid)]
-            xattrs = [(CAPABILITY if k == PREFIX + CAPABILITY else k, v) for k, v in each.xattrs]
-            each.xattrs = [(k, v) for k, v in xattrs if not k.startswith(PREFIX)]
-        yield each
+    owner_by_depth = [ROOT]  # of the directory that the entries of each depth are in
+    is_recorded = False
+    for item in records:
+        if isinstance(item, tree_stream.Entry) and item.depth == 0:
+            is_recorded = os.fsdecode(item.name) in names
+        if isinstance(item, tree_stream.Entry) and is_recorded:
+            del owner_by_depth[item.depth + 1 :]
+            if item.uid == os.geteuid():
+                item.uid, item.gid = ROOT if can_have_record(item.mode) else owner_by_depth[-1]
+            apply_record(item)
+            owner_by_depth.append(Ids(item.uid, item.gid))
+        yield item
+
+
+def apply_record(entry: tree_stream.Entry) -> None:
+    """Give an entry its recorded owner, mode and capabilities, if any, and drop the record."""
+    if ownership := ownership_records.parse(dict(entry.xattrs).get(STAT, b""), entry.mode):
+        entry.uid, entry.gid, entry.mode = ownership
+    _rename_xattr(entry, old=RECORDED_CAPABILITY, new=REAL_CAPABILITY)
+    drop_record(entry)
+
+
+def drop_record(entry: tree_stream.Entry) -> None:
+    entry.xattrs = [(name, value) for name, value in entry.xattrs if not name.startswith(PREFIX)]
+
+
+def _rename_xattr(entry: tree_stream.Entry, *, old: bytes, new: bytes) -> None:
+    entry.xattrs = [(new if name == old else name, value) for name, value in entry.xattrs]
 
 
 def record(entry: tree_stream.Entry, *, has_owner: bool) -> None:
     """Move an entry's owner, mode and capabilities to a record, in place of any that it has."""
-    xattrs = [each for each in entry.xattrs if not each[0].startswith(PREFIX)]
-    entry.xattrs = [(PREFIX + k if k == CAPABILITY else k, v) for k, v in xattrs]
+    drop_record(entry)
+    _rename_xattr(entry, old=REAL_CAPABILITY, new=RECORDED_CAPABILITY)
     if has_owner and can_have_record(entry.mode):
         value = ownership_records.Ownership(entry.uid, entry.gid, entry.mode).format()
         entry.xattrs.append((STAT, value))

@@ -15,11 +15,10 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.files import sync_directory, sync_file_system
 from pybernetes.linux.ownership_records import PREFIX, STAT, Ownership, can_have_record
 from pybernetes.linux.users import ID_MAX, Ids
-from pybernetes.linux.xattrs import xattr_names
+from pybernetes.linux.xattrs import CAPABILITY, xattr_names
 
 from . import container_files, directory_locks, privileges, user_namespace, volume_owners
 from .owner_keeping import OwnerKeeping
-from .recorded_stream import CAPABILITY
 
 OPEN: Final = 0o777
 """The mode of a new PV. With it, recording root as the owner locks no user out of older data."""
@@ -88,7 +87,7 @@ def _realize(path: str, info: os.stat_result, last: Ids) -> None:
             mode = int(os.getxattr(path, STAT).split(b":")[2], 8)
         if is_recordable:
             with suppress(OSError):  # most files have none
-                os.setxattr(path, CAPABILITY, os.getxattr(path, PREFIX.encode() + CAPABILITY))
+                os.setxattr(path, CAPABILITY, os.getxattr(path, PREFIX + CAPABILITY))
             os.chmod(path, stat.S_IMODE(mode))
     for name in _record_names(path, info):
         os.removexattr(path, name)
