@@ -15,7 +15,7 @@ from pybernetes.linux.pids import exit_descriptor
 
 from ..spec import Spec, Started, StartError, describe
 from . import host, leftovers
-from .init import apply_identity, execute, join, trace
+from .init import FILE_MODE_MASK, apply_identity, execute, join, trace
 from .terminal import set_controlling_terminal
 
 NAMESPACES = ("cgroup", "ipc", "uts", "net", "mnt")
@@ -104,6 +104,7 @@ def command(spec: Spec, container_pid: int, entered: Sequence[int]) -> int:
     """Exec the command; return an exit code if that fails."""
     prctl.die_with_parent()
     os.setsid()
+    os.umask(FILE_MODE_MASK)
     try:
         userns = join(spec)
         trace(spec, container_pid)

@@ -88,7 +88,7 @@ def apply_identity(spec: Spec, userns: int | None) -> Mapping[str, str]:
     spec = identity.resolved(spec)
     has_own_ids = identity.has_own_ids(spec)
     directory = spec.working_dir or "/"
-    if spec.layers and spec.mode.has_namespaces:  # as in runc, the user needs no access to it
+    if spec.layers:  # as in runc, the user needs no access to it
         with suppress(PermissionError):
             os.chdir(directory)
             os.getcwd()  # fails if a link in /proc has led out of the root

@@ -82,13 +82,13 @@ def make_root(spec: Spec) -> None:
         users.set_owner(spec.first_user)
         for path, text in spec.files.items():
             replace_file(path, text)
-        make_directory(spec.working_dir or "/")
         for target, tree in volumes:
             put(tree, target)
         for path in spec.volumes:  # declared by the image; their contents are kept
             make_directory(path)
             if spec.read_only_root:
                 mount(path, path, flags=MS.BIND)
+        make_directory(spec.working_dir or "/")
         for target in filter(is_mount, writable) if spec.read_only_root else ():
             change(target, MS.BIND | MS.REMOUNT | MS.RDONLY | flags_of(target))
         users.set_owner(0)

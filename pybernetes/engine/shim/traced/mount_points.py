@@ -52,7 +52,8 @@ def _mount_generated_files(root: Root, spec: Spec) -> None:
         if not os.path.exists(source):
             with open(source, "w") as file:
                 file.write(spec.files[path])
-        _mount(root, path, source)
+        is_read_only = spec.read_only_root and path in spec.etc and path != "/etc/hosts"
+        _mount(root, path, source, read_only=is_read_only)
 
 
 def _mount_volumes(root: Root, spec: Spec) -> None:
