@@ -78,7 +78,7 @@ def run(directory: str, boot: str, client: socket.socket) -> int:
     signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap(but=pid))
     leftovers.reap(but=pid)
     console.run(exit_fd, lambda: leftovers.kill(pid, spec.cgroups))
-    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # it may have closed its output early
+    select.select([exit_fd], [], [])  # it may have closed its output early
     leftovers.kill(pid, spec.cgroups)
     _, status = os.waitpid(pid, 0)
     leftovers.end()
