@@ -6,10 +6,11 @@ How a container starts:
 2. The caller describes the container in a `spec.Spec`, and `client.Engine.create` writes that into
    the container's directory. All of a container's state is there (`container.Container`).
 3. `Engine.start` asks the fork server (`shim/server.py`) for a shim (`shim/run.py`).
-4. The shim forks the container's first process (`shim/init.py`). That joins its cgroups and
-   namespaces, builds its root, takes its user and restrictions, and waits.
-5. The shim records the start and lets it exec. From then on it only copies the output to the log
-   and to attached clients. At the exit it kills what is left, and records the exit code.
+4. The shim forks the container's first process, and records the start.
+5. That process takes the steps of `shim/setup/steps.py`: it joins its cgroups and namespaces,
+   builds its root, takes its user and restrictions, and executes its program.
+6. From then on the shim only copies the output to the log and to attached clients. At the exit it
+   kills what is left, and records the exit code.
 
 The shim outlives its caller, whose successor finds the container by its directory. `Engine.exec`
 forks a process that takes the same steps into a running container (`shim/enter.py`).

@@ -5,7 +5,6 @@ import json
 import os
 import signal
 import socket
-import struct
 import subprocess
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -23,16 +22,12 @@ from .exec import Connection, ProcessExec, start_exec
 from .host import restrictions
 from .host.container_files import remove
 from .host.privileges import is_root
+from .shim.protocol import ASSEMBLE, ENTER, LENGTH, OK, PAUSE, PROBE, RUN, SERVE, TRACE, USERS
 from .spec import Spec, StartError
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
-SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
-TRACE, ASSEMBLE = "trace", "assemble"
-"""The verbs of shim processes, which precede the directory in their command lines."""
-OK = "ok"
 ARGV_PADDING = " " * 512
 """Padding in the command line, which each process overwrites with its directory."""
-LENGTH = struct.Struct(">I")
 START_TIMEOUT_S = 20
 
 
@@ -40,10 +35,12 @@ class Engine:
     """Runs containers below `root`. The fork server exits with this process; the shims do not."""
 
     def __init__(self, root: Path, *, stderr: int | None = None) -> None:
-        self._root, self._stderr = root, stderr
+        self._root = root
+        self._stderr = stderr
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
-        self._has_namespaces = self._can_trace = False
+        self._has_namespaces = False
+        self._can_trace = False
 
     def prepare(self) -> socket.socket:
         """Start the fork server if it is not running; return its control socket."""
@@ -85,17 +82,20 @@ class Engine:
     async def create(self, path: Path, spec: Spec) -> Container:
         """Create a container in a new directory. Raises StartError."""
         (path / "scratch").mkdir(parents=True)
-        (container := Container(path)).write_spec(spec._replace(scratch=f"{path}/scratch"))
-        needs_root = spec.mode.is_traced and spec.layers
-        if needs_root and (response := await self._call(ASSEMBLE, path, layers=spec.layers)) != OK:
-            await in_thread(remove, path)
-            raise StartError(f"cannot create its root: {response}")
+        container = Container(path)
+        container.write_spec(spec._replace(scratch=f"{path}/scratch"))
+        if spec.mode.is_traced and spec.layers:
+            response = await self._call(ASSEMBLE, path, layers=spec.layers)
+            if response != OK:
+                await in_thread(remove, path)
+                raise StartError(f"cannot create its root: {response}")
         return container
 
     async def start(self, container: Container) -> None:
         """Return once a container's program runs. Raises StartError.
 
-        It then has exited with that error, or was removed if its shim has not responded.
+        After that error the container counts as exited. If its shim has not responded, the
+        container is removed instead.
         """
         response = ""
         with suppress(TimeoutError):
@@ -108,24 +108,22 @@ class Engine:
             await in_thread(remove, container.path)
             raise StartError("the container did not start in time")
         if response not in (OK, ""):
-            container.record_start_error(message := f"failed to start container: {response}")
+            message = f"failed to start container: {response}"
+            container.record_start_error(message)
             raise StartError(message)
 
     async def exec(
         self, container: Container, argv: Sequence[str], *, tty: bool, stdin: bool
     ) -> ProcessExec:
         """Start a command in a running container. Raises OSError."""
-        terminals = None
-        if tty and container.spec().mode.has_namespaces and (state := container.started()):
-            terminals = Path(f"/proc/{state.pid}/root/dev/ptmx")
-        elif tty:
-            terminals = Path("/dev/ptmx")
+        terminals = _terminal_device(container) if tty else None
         start = partial(self._request, ENTER, container.path, argv=[*argv], tty=tty)
         return await start_exec(start, terminals=terminals, stdin=stdin)
 
     async def make_users(self, directory: Path, first: int) -> None:
         """Create user, network and IPC namespaces for containers to share. Raises StartError."""
-        if (response := await self._call(USERS, directory, first=first)) != OK:
+        response = await self._call(USERS, directory, first=first)
+        if response != OK:
             raise StartError(response)
 
     async def pause(self, directory: Path) -> dict[str, object]:
@@ -165,7 +163,16 @@ class Engine:
             self._control.close()
         if self._process is not None:
             await in_thread(self._process.wait)
-        self._control = self._process = None
+        self._control = None
+        self._process = None
+
+
+def _terminal_device(container: Container) -> Path:
+    """Return the device that creates PTYs whose names the container can resolve."""
+    state = container.started()
+    if state and container.spec().mode.has_namespaces:
+        return Path(f"/proc/{state.pid}/root/dev/ptmx")
+    return Path("/dev/ptmx")
 
 
 def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
@@ -190,9 +197,10 @@ async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]
     """
     while servers := await _find(root, SERVE):
         await _kill(servers)  # repeat until no server can fork another shim
-    started, paused = await _find(root, RUN), await _find(root, PAUSE)
-    await _kill(pid for pid in started if Container(started[pid]).started() is None)
-    await _kill(pid for pid in paused if pid not in recorded(paused[pid]))
+    starting = await _find(root, RUN)
+    await _kill(pid for pid, path in starting.items() if Container(path).started() is None)
+    pausing = await _find(root, PAUSE)
+    await _kill(pid for pid, path in pausing.items() if pid not in recorded(path))
     for verb in (USERS, ASSEMBLE):
         await _kill(await _find(root, verb))
 

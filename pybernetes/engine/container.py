@@ -12,7 +12,7 @@ from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
 
-from .spec import Exited, Spec, Started
+from .spec import EXIT_FILE, LOG_FILE, SPEC_FILE, STATE_FILE, Exited, Spec, Started
 
 START_ERROR_CODE = 128
 
@@ -25,40 +25,46 @@ class Container:
 
     @property
     def log(self) -> Path:
-        """The path of its log."""
-        return self.path / "log"
+        """The path of the current log file."""
+        return self.path / LOG_FILE
 
     def spec(self) -> Spec:
-        """Return its spec; an empty one if it is being removed."""
-        return Spec.parse(read_record(self.path / "spec.json") or {})
+        """Return the spec; an empty one if the container is being removed."""
+        return Spec.parse(read_record(self.path / SPEC_FILE) or {})
 
     def write_spec(self, spec: Spec) -> None:
-        """Write its spec. Once it has started, only the labels may change."""
-        write_record(self.path / "spec.json", spec.format())
+        """Write the spec. Once the container has started, only the labels may change."""
+        write_record(self.path / SPEC_FILE, spec.format())
 
     def started(self) -> Started | None:
-        """Return the record of its start; None if it never started."""
-        if (record := read_record(path := self.path / "state.json")) == {}:
+        """Return the record of the start; None if the container never started."""
+        path = self.path / STATE_FILE
+        record = read_record(path)
+        if record is None:
+            return None
+        if not record:  # after a power loss, the file's existence still proves the start
             return Started(datetime.fromtimestamp(path.stat().st_mtime, UTC).isoformat())
-        return Started(**record) if record else None
+        return Started(**record)
 
     def exited(self) -> Exited | None:
-        """Return the record of its exit; None while it runs, or if its shim was killed."""
-        return Exited(**record) if (record := read_record(self.path / "exit.json")) else None
+        """Return the record of the exit; None before it, or if the shim was killed."""
+        record = read_record(self.path / EXIT_FILE)
+        return Exited(**record) if record else None
 
     def running(self) -> Started | None:
-        """Return the record of its start if its shim, and therefore its process, is alive."""
-        if (state := self.started()) is None or (self.path / "exit.json").exists():
+        """Return the record of the start if the shim, and therefore the container, is alive."""
+        state = self.started()
+        if state is None or (self.path / EXIT_FILE).exists():
             return None
         is_alive = state.boot in ("", boot_id()) and start_time(state.shim) == state.shim_started
         return state if is_alive else None
 
     def record_start_error(self, message: str) -> None:
-        """Record it as exited, because its program could not be started."""
+        """Record the container as exited, because its program could not be started."""
         now = SystemClock().now().isoformat()
         exited = Exited(START_ERROR_CODE, now, start_error=message)
-        write_record(self.path / "exit.json", exited._asdict())
-        write_record(self.path / "state.json", Started(now)._asdict())
+        write_record(self.path / EXIT_FILE, exited._asdict())
+        write_record(self.path / STATE_FILE, Started(now)._asdict())
 
 
 def read_record(path: Path) -> dict[str, Any] | None:

@@ -3,13 +3,20 @@
 A running container outlives an upgrade, so `Spec.parse` must read what every release has written.
 """
 
+import json
 from collections.abc import Mapping, Sequence
 from os.path import normpath
 from typing import Any, NamedTuple, Self
 
 STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-USERS = 1 << 16
-"""The UIDs of a user namespace, as in the kubelet."""
+IDS_PER_NAMESPACE = 1 << 16
+"""The number of UIDs and GIDs in a user namespace, as in the kubelet."""
+
+# The files in a container's directory.
+SPEC_FILE = "spec.json"
+STATE_FILE = "state.json"
+EXIT_FILE = "exit.json"
+LOG_FILE = "log"
 
 
 class Mode(NamedTuple):
@@ -17,9 +24,9 @@ class Mode(NamedTuple):
 
     name: str
     has_namespaces: bool = False
-    """Without them, its first process leads a process group, and its user is the host's."""
+    """Without namespaces, the first process leads a process group, as a user of the host."""
     has_mounts: bool = False
-    """It can have an image and volumes."""
+    """The container can have an image and volumes."""
     is_host_root: bool = False
     """The shim can create devices, mount /sys, set trusted xattrs and become any user."""
     is_rootless: bool = False
@@ -31,7 +38,7 @@ ROOT = Mode("root", has_namespaces=True, has_mounts=True, is_host_root=True)
 USER = Mode("user", has_namespaces=True, has_mounts=True, is_rootless=True)
 TRACED = Mode("traced", has_mounts=True, is_traced=True)
 PLAIN = Mode("plain")
-MODES = {each.name: each for each in (ROOT, USER, TRACED, PLAIN)}
+MODES = {mode.name: mode for mode in (ROOT, USER, TRACED, PLAIN)}
 
 
 class Mount(NamedTuple):
@@ -63,19 +70,19 @@ class Spec(NamedTuple):
     stdin: bool = False
     """Keep standard input open for attached clients."""
     stdin_once: bool = False
-    """Close it when the first one detaches."""
+    """Close standard input when the first client detaches."""
     stop_signal: str = ""
     runs_once: bool = False
-    """The record of its start has to outlast a power loss."""
+    """The container must not run twice, so the record of its start outlasts a power loss."""
     builder: int = 0
-    """The PID of a build. It ends with that process, and leaves a whole layer in scratch/upper."""
+    """The PID of a build. The container ends with it, and leaves a layer in scratch/upper."""
 
     # --- its user ---
     user: str = ""
     """As in an image config (`name`, `uid`, `uid:gid`, `name:group`), resolved in the layers."""
     uid: int | None = None
     gid: int | None = None
-    """These two take precedence over `user`."""
+    """`uid` and `gid` take precedence over `user`."""
     groups: Sequence[int] = ()
     strict_groups: bool = False
     """Ignore the memberships in the image's /etc/group."""
@@ -84,13 +91,13 @@ class Spec(NamedTuple):
 
     # --- its files ---
     scratch: str = ""
-    """The directory for what it writes, which `Engine.create` sets."""
+    """The directory for what the container writes, which `Engine.create` sets."""
     scratch_bytes: int = 1 << 30
-    """The limit if that is in memory: on the host's files, or on some file systems."""
+    """The size of `scratch` if it is a tmpfs: without an image, or on some file systems."""
     layers: Sequence[str] = ()
-    """The directories of its image, topmost first. Without them, it runs on the host's files."""
+    """The directories of the image, topmost first; none for a container on the host's files."""
     volume_layers: Sequence[str] = ()
-    """Further layers that must not be removed while it runs."""
+    """Further layers that must not be removed while the container runs."""
     read_only_root: bool = False
     volumes: Sequence[str] = ()
     """Directories that the image declares; they are writable even with a read-only root."""
@@ -98,7 +105,7 @@ class Spec(NamedTuple):
     files: Mapping[str, str] = {}
     """The texts of files to create, by path."""
     etc: Mapping[str, str] = {}
-    """The host's files that several containers mount over those, by the container's path."""
+    """The host's files that several containers mount over `files`, by the container's path."""
     shm: str = ""
     """The directory to mount at /dev/shm."""
     devices: Mapping[str, str] = {}
@@ -108,32 +115,32 @@ class Spec(NamedTuple):
     hidden: Sequence[str] = ()
     """Directories that are replaced by empty ones."""
     shared: Sequence[str] = ()
-    """Paths inside those that stay visible."""
+    """Paths inside the hidden directories that stay visible."""
     masked: Sequence[str] = ()
     """Directories that are covered wherever they are visible."""
     public_only: bool = False
-    """Even its root can read only world-readable files."""
+    """Even the container's root can read only world-readable files."""
 
     # --- the paths of namespaces to enter ---
     hostname: str = ""
     netns: str = ""
-    """If empty, it has the host's network."""
+    """If empty, the container has the host's network."""
     ipcns: str = ""
     pidns: str = ""
-    """If one of these two is empty, it gets a new namespace, or the host's as follows."""
+    """An empty `ipcns` or `pidns` means a new namespace, unless `host_ipc` or `host_pid` is set."""
     host_ipc: bool = False
     host_pid: bool = False
     userns: str = ""
     first_user: int = 0
     """The host's UID of root in `userns`."""
     cluster_userns: str = ""
-    """Rootless, the user namespace of the shim. If empty, it creates one."""
+    """Rootless, the user namespace of the shim. If empty, the shim creates one."""
     inside_userns: bool = False
     """The shim is in that namespace already."""
 
     # --- under the tracer: its addresses ---
     ip: str = ""
-    """The address that it binds in place of all addresses; if empty, it binds what it asks for."""
+    """The address that a server binds in place of all addresses; if empty, nothing is changed."""
     ports: str = ""
     """The directory in which the containers with that address record their ports."""
     high_ports: bool = False
@@ -151,7 +158,7 @@ class Spec(NamedTuple):
     """A BPF program in base64."""
     apparmor: str = ""
     cgroups: Sequence[str] = ()
-    """The `cgroup.procs` files that it joins before anything else."""
+    """The `cgroup.procs` files that each process joins before anything else."""
     oom: str = ""
     """The file with the cgroup's count of OOM kills: memory.events or memory.oom_control."""
     oom_score: int | None = None
@@ -163,22 +170,34 @@ class Spec(NamedTuple):
     """Where to keep a hard link to the current file."""
 
     @classmethod
+    def read(cls, directory: str) -> Self:
+        """Return the spec in a container's directory. Raises OSError."""
+        with open(f"{directory}/{SPEC_FILE}") as file:
+            return cls.parse(json.load(file))
+
+    @classmethod
     def parse(cls, tree: Mapping[str, Any]) -> Self:
-        """Return the spec in a `spec.json`. Up to 0.3.0, that had `traced` and `pod_ip`."""
-        fields = {"ip": tree.get("pod_ip", ""), **_fields_in(tree, cls._fields)}
-        fields["mode"] = TRACED if tree.get("traced") else MODES[tree.get("mode", PLAIN.name)]
-        fields["mounts"] = [Mount(**_fields_in(x, Mount._fields)) for x in tree.get("mounts", ())]
-        return cls(**fields, labels={key: tree[key] for key in tree.keys() - cls._fields})
+        """Return the spec in the content of a `spec.json`."""
+        fields = _fields_in(tree, cls._fields)
+        fields["mode"] = MODES[tree.get("mode", PLAIN.name)]
+        mounts = tree.get("mounts", ())
+        fields["mounts"] = [Mount(**_fields_in(mount, Mount._fields)) for mount in mounts]
+        fields["labels"] = {key: tree[key] for key in tree.keys() - cls._fields}
+        # Up to 0.3.0, two settings had other names.
+        fields.setdefault("ip", tree.get("pod_ip", ""))
+        if tree.get("traced"):
+            fields["mode"] = TRACED
+        return cls(**fields)
 
     def format(self) -> dict[str, Any]:
         """Return the content of `spec.json`."""
         tree = {**self.labels, **self._asdict(), "mode": self.mode.name}
         del tree["labels"]
-        return tree | {"mounts": [each._asdict() for each in self.mounts]}
+        return tree | {"mounts": [mount._asdict() for mount in self.mounts]}
 
     def mounts_in_order(self) -> list[Mount]:
         """Return the mounts with parents first, so that none hides another."""
-        return sorted(self.mounts, key=lambda each: normpath(each.target).count("/"))
+        return sorted(self.mounts, key=lambda mount: normpath(mount.target).count("/"))
 
 
 class Started(NamedTuple):
@@ -192,6 +211,12 @@ class Started(NamedTuple):
     """The shim's start time, which tells it from a later process with its PID."""
     boot: str = ""
     """The boot ID, because both may repeat after a reboot. Early releases did not record it."""
+
+    @classmethod
+    def read(cls, directory: str) -> Self:
+        """Return the record of a running container. Raises OSError."""
+        with open(f"{directory}/{STATE_FILE}") as file:
+            return cls(**json.load(file))
 
 
 class Exited(NamedTuple):
@@ -211,9 +236,11 @@ class StartError(Exception):
 
 def describe(error: Exception) -> str:
     """Return the message with which a process of the shim reports an error."""
-    if isinstance(error, OSError):
-        return error.strerror if error.strerror and not error.filename else str(error)
-    return str(error) if isinstance(error, StartError) else f"{type(error).__name__}: {error}"
+    if isinstance(error, OSError) and error.strerror and not error.filename:
+        return error.strerror
+    if isinstance(error, OSError | StartError):
+        return str(error)
+    return f"{type(error).__name__}: {error}"
 
 
 def _fields_in(tree: Mapping[str, Any], names: Sequence[str]) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
-from pybernetes.engine.client import SERVE
+from pybernetes.engine.shim.protocol import SERVE
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import open_groups

@@ -26,7 +26,7 @@ from ..images.layers import POLL_INTERVAL_S
 from ..images.store import UnpackingStore
 from ..layer_stack import WHITEOUT
 from ..logs import CHUNK_BYTES, POLL_S, LogReader
-from ..shim.root import overlay_options
+from ..shim.namespaced.overlays import overlay_options
 from ..stopping import stop
 from .cache import Cache, key_of
 from .changes import keep_changes

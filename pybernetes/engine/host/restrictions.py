@@ -10,7 +10,7 @@ from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ..shim import probe
+from ..shim import namespace_probe
 from .privileges import is_root
 
 CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/kubernetes.io")
@@ -18,7 +18,9 @@ CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/k
 
 def restriction(*, network: bool) -> Restriction | None:
     """Return what forbids the namespaces, if anything. A fork tries to create them."""
-    return explain(probe.probe(is_root=is_root(), extra_flags=namespaces.NET if network else 0))
+    return explain(
+        namespace_probe.probe(is_root=is_root(), extra_flags=namespaces.NET if network else 0)
+    )
 
 
 def can_trace() -> bool:
@@ -30,15 +32,15 @@ def can_trace() -> bool:
 
 def explain(result: int) -> Restriction | None:
     """Return the restriction behind a result of the probe."""
-    if result == probe.ALLOWED:
+    if result == namespace_probe.ALLOWED:
         return None
     if is_gvisor():
         return host_restrictions.SANDBOX
-    if result == probe.LIMIT_REACHED:
+    if result == namespace_probe.LIMIT_REACHED:
         return host_restrictions.NAMESPACE_LIMIT
     has_seccomp = "Seccomp:\t2" in read_if_present("/proc/self/status")
     if os.geteuid() != 0:
-        is_refused = result == probe.NO_USER_NAMESPACE
+        is_refused = result == namespace_probe.NO_USER_NAMESPACE
         if is_refused and read_if_present("/proc/sys/kernel/unprivileged_userns_clone") == "0":
             return host_restrictions.USER_NAMESPACES_OFF
         is_restricted = (
@@ -47,7 +49,7 @@ def explain(result: int) -> Restriction | None:
         if is_restricted and not (is_refused and has_seccomp):
             return with_profile(host_restrictions.APPARMOR)
         has_apparmor = read_if_present("/sys/module/apparmor/parameters/enabled") == "Y"
-        if result == probe.NO_CAPABILITIES and has_apparmor:
+        if result == namespace_probe.NO_CAPABILITIES and has_apparmor:
             return with_profile(host_restrictions.APPARMOR)
     if os.geteuid() == 0 or has_seccomp or any(map(os.path.exists, CONTAINER_MARKERS)):
         return host_restrictions.UNPRIVILEGED_CONTAINER

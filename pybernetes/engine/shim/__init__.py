@@ -1,1 +1,7 @@
-"""The processes that set containers up and watch them. The package's overview has their order."""
+"""The processes that set containers up and watch them. The engine's overview has their order.
+
+- `main.py`, `server.py`: the fork server, from which all the others are forked
+- `run.py`: the shim of a container; `enter.py`: that of a command in a running container
+- `setup/`: the steps that both take between their fork and the program
+- `namespaced/`, `traced/`: the two ways of giving a container its own files
+"""

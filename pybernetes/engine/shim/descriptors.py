@@ -6,6 +6,7 @@ import struct
 
 Streams = tuple[int, int, int]
 """The descriptors of a program's stdin, stdout and stderr."""
+STANDARD_STREAMS: Streams = (0, 1, 2)
 DESCRIPTOR = struct.Struct("i")
 
 

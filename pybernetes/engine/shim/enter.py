@@ -1,121 +1,99 @@
-"""Runs a command in a running container, with its confinement."""
+"""The shim of a command in a running container, such as that of `kubectl exec` or a probe."""
 
-import fcntl
-import json
 import os
 import select
 import signal
 import socket
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NoReturn
 
-from pybernetes.linux import namespaces, prctl
+from pybernetes.linux import prctl
 from pybernetes.linux.pids import exit_descriptor
 
-from ..spec import Spec, Started, StartError, describe
-from . import host, leftovers
-from .init import FILE_MODE_MASK, apply_identity, execute, join, trace
-from .terminal import set_controlling_terminal
-
-NAMESPACES = ("cgroup", "ipc", "uts", "net", "mnt")
-NS_GET_USERNS = 0xB701
-"""The ioctl that returns a namespace's owning user namespace."""
-NOT_ALLOWED, NOT_FOUND = 126, 127
-"""The shell's exit codes for a command that cannot be started."""
+from ..spec import Spec, Started, describe
+from . import exit_codes, leftovers
+from .descriptors import Streams
+from .setup import isolation
+from .setup.steps import become_program
 
 
 def enter(
-    directory: str, argv: Sequence[str], streams: Sequence[int], client: socket.socket, *, tty: bool
-) -> int:
-    """Run a command on three streams and send its exit code.
+    directory: str, argv: Sequence[str], streams: Streams, client: socket.socket, *, tty: bool
+) -> None:
+    """Run a command, and send its exit code to the client.
 
-    It is killed when the client disconnects or the container exits.
+    The command is killed when the client disconnects or the container exits.
     """
-    with open(f"{directory}/spec.json") as file:
-        spec = Spec.parse(json.load(file))._replace(argv=argv, tty=tty)
-    with open(f"{directory}/state.json") as file:
-        container_pid = Started(**json.load(file)).pid
-    opened_namespaces = []
+    spec = Spec.read(directory)._replace(argv=argv, tty=tty)
+    if tty:
+        spec = spec._replace(env={"TERM": "xterm", **spec.env})
+    container_pid = Started.read(directory).pid
     try:
-        container = exit_descriptor(container_pid)
-        # Otherwise it has no namespaces, and those of another user's process cannot be read.
-        if spec.mode.has_namespaces or host.can_isolate():
-            enter_user_namespace(container_pid)
-            opened_namespaces = open_namespaces(container_pid)
-            if not shares_namespace(container_pid, "pid"):
-                namespaces.enter(f"/proc/{container_pid}/ns/pid")
+        container_exit = exit_descriptor(container_pid)
+        isolation.prepare_to_join(spec, container_pid)
     except OSError as error:  # the container has just exited
-        os.write(streams[2], f"cannot enter the container: {error}\n".encode())
-        client.sendall(str(NOT_ALLOWED).encode())
-        return 1
-    # Nothing else would end its background processes. A tracer ends its own.
-    if stays := not (spec.mode.has_namespaces or spec.mode.is_traced):
+        _write_error(streams, f"cannot enter the container: {error}")
+        _send_exit_code(client, exit_codes.NOT_ALLOWED)
+        return
+    # Otherwise a PID namespace or a tracer ends the command's background processes.
+    watches_background = not (spec.mode.has_namespaces or spec.mode.is_traced)
+    if watches_background:
         prctl.adopt_orphans()
     pid = os.fork()
     if pid == 0:
-        for number, descriptor in enumerate(streams):
-            os.dup2(descriptor, number)
-        os._exit(command(spec, container_pid, opened_namespaces))
-    for descriptor in [*streams, *opened_namespaces]:
+        _be_command(spec, streams, container_pid)
+    for descriptor in streams:
         os.close(descriptor)
-    poll = select.poll()
-    child = exit_descriptor(pid)
-    for descriptor in (client.fileno(), container, child):
-        poll.register(descriptor, select.POLLIN)
-    if any(descriptor != child for descriptor, _ in poll.poll()):
-        os.kill(pid, signal.SIGKILL)  # it may not lead a process group yet
+    code = _wait_or_kill(pid, interruptions=[client.fileno(), container_exit])
+    _send_exit_code(client, code)
+    if watches_background:
+        _watch_background(container_exit)
+
+
+def _be_command(spec: Spec, streams: Streams, container_pid: int) -> NoReturn:
+    code = exit_codes.NOT_FOUND
+    try:
+        prctl.die_with_parent()
+        become_program(spec, open_streams=lambda: streams, container_pid=container_pid)
+    except Exception as error:  # only the command's output can report it, even if it is a bug
+        if isinstance(error.__cause__, PermissionError):
+            code = exit_codes.NOT_ALLOWED
+        _write_error(streams, describe(error))
+    finally:
+        os._exit(code)
+
+
+def _wait_or_kill(pid: int, *, interruptions: Sequence[int]) -> int:
+    """Return a child's exit code. It is killed if one of those descriptors becomes readable."""
+    child_exit = exit_descriptor(pid)
+    readable, _, _ = select.select([child_exit, *interruptions], [], [])
+    if readable != [child_exit]:
+        os.kill(pid, signal.SIGKILL)  # the child may not lead a process group yet
         with suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
     _, status = os.waitpid(pid, 0)
-    code = os.waitstatus_to_exitcode(status)
-    with suppress(BrokenPipeError):
-        client.sendall(str(code if code >= 0 else 128 - code).encode())
-    if stays:
-        client.close()
-        signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap() or os._exit(0))
-        if leftovers.reap():
-            select.select([container], [], [])
-            leftovers.end()
-    return 0
+    return exit_codes.of_status(status)
 
 
-def enter_user_namespace(pid: int) -> None:
-    """Enter the user namespace that owns a container's mounts; its process may be in another."""
-    with open(f"/proc/{pid}/ns/mnt") as files:
-        owner = fcntl.ioctl(files.fileno(), NS_GET_USERNS)
-    if not os.path.samestat(os.fstat(owner), os.stat("/proc/self/ns/user")):
-        namespaces.enter(owner)
-    os.close(owner)
+def _watch_background(container_exit: int) -> None:
+    """Stay while the command's background processes run, and end them with the container."""
+
+    def exit_if_childless(*_: object) -> None:
+        if not leftovers.reap():
+            os._exit(0)
+
+    signal.signal(signal.SIGCHLD, exit_if_childless)
+    exit_if_childless()
+    select.select([container_exit], [], [])
+    leftovers.end_descendants()
 
 
-def open_namespaces(pid: int) -> list[int]:
-    """Open those namespaces of a process that differ from ours, except the PID namespace."""
-    names = [name for name in NAMESPACES if not shares_namespace(pid, name)]
-    return [os.open(f"/proc/{pid}/ns/{name}", os.O_RDONLY) for name in names]
+def _write_error(streams: Streams, text: str) -> None:
+    _stdin, _stdout, stderr = streams
+    os.write(stderr, f"{text}\n".encode())
 
 
-def shares_namespace(pid: int, name: str) -> bool:
-    """Return whether a process is in the same namespace as this one."""
-    return os.path.samefile(f"/proc/{pid}/ns/{name}", f"/proc/self/ns/{name}")
-
-
-def command(spec: Spec, container_pid: int, entered: Sequence[int]) -> int:
-    """Exec the command; return an exit code if that fails."""
-    prctl.die_with_parent()
-    os.setsid()
-    os.umask(FILE_MODE_MASK)
-    try:
-        userns = join(spec)
-        trace(spec, container_pid)
-        sys.meta_path.clear()  # from here on an import would run the image's code, as root
-        for descriptor in entered:
-            namespaces.enter(descriptor)
-        if spec.tty:
-            set_controlling_terminal()
-        execute(
-            spec.argv, ({"TERM": "xterm"} if spec.tty else {}) | {**apply_identity(spec, userns)}
-        )
-    except (StartError, OSError) as error:
-        os.write(2, f"{describe(error)}\n".encode())
-        return NOT_ALLOWED if isinstance(error.__cause__, PermissionError) else NOT_FOUND
+def _send_exit_code(client: socket.socket, code: int) -> None:
+    with client, suppress(BrokenPipeError):
+        client.sendall(str(code).encode())

@@ -1,7 +1,7 @@
 """Ends the processes that outlive a container's first one, where no PID namespace does that.
 
 A shim adopts its descendants that lose their parents, so it also finds those that have left their
-process group. gVisor lacks that.
+process group. gVisor lacks that adoption.
 """
 
 import os
@@ -10,38 +10,52 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
-POLL_S, POLLS_MAX = 0.01, 200
-"""How long to wait for killed processes, since one that has become another user may survive."""
+POLL_S = 0.01
+POLLS_MAX = 200
+"""The wait for killed processes has a limit, since one that has become another user may survive."""
 
 
-def reap(but: int = 0) -> bool:
-    """Reap the children that have exited, except one; return whether any is left."""
-    try:
-        while (child := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) is not None:
-            if child.si_pid == but:
-                break
-            with suppress(ChildProcessError):  # a signal's handler has interrupted this
-                os.waitpid(child.si_pid, 0)
-    except ChildProcessError:
-        return False
-    return True
+def reap(*, except_pid: int = 0) -> bool:
+    """Reap the children that have exited; return whether any child is left."""
+    while True:
+        try:
+            exited = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        except ChildProcessError:
+            return False
+        if exited is None or exited.si_pid == except_pid:
+            return True
+        with suppress(ChildProcessError):  # the handler of SIGCHLD has reaped it meanwhile
+            os.waitpid(exited.si_pid, 0)
 
 
-def kill(group: int, cgroups: Sequence[str] = ()) -> None:
-    """Kill a process group, this process's children, and the members of a cgroup."""
-    pids = [-group] if group else []
-    for path in (f"/proc/self/task/{os.getpid()}/children", *cgroups[:1]):
-        with suppress(OSError), open(path) as file:  # the cgroup may be gone
-            pids += map(int, file.read().split())
-    for pid in filter(None, pids):  # 0: a process in another PID namespace
-        with suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, signal.SIGKILL)
+def kill(*, process_group: int, cgroups: Sequence[str]) -> None:
+    """Kill a process group, this process's children, and the members of a container's cgroups."""
+    _kill(-process_group)
+    _kill_children()
+    if cgroups:
+        _kill_listed(cgroups[0])  # each hierarchy has the same members
 
 
-def end() -> None:
+def end_descendants() -> None:
     """Kill and reap all descendants, one generation at a time."""
     for _ in range(POLLS_MAX):
         if not reap():
             return
-        kill(0)
+        _kill_children()
         time.sleep(POLL_S)
+
+
+def _kill_children() -> None:
+    _kill_listed(f"/proc/self/task/{os.getpid()}/children")
+
+
+def _kill_listed(path: str) -> None:
+    with suppress(OSError), open(path) as file:  # a cgroup may be gone
+        for pid in map(int, file.read().split()):
+            if pid != 0:  # a cgroup lists a process of another PID namespace as 0
+                _kill(pid)
+
+
+def _kill(pid: int) -> None:
+    with suppress(ProcessLookupError, PermissionError):
+        os.kill(pid, signal.SIGKILL)

@@ -7,7 +7,7 @@ sys.path.append(os.path.abspath(f"{__file__}/../../../.."))  # a bare interprete
 from pybernetes.linux.mounting import MS, copy_mount
 
 
-def protect() -> None:
+def protect_interpreter() -> None:
     """Re-exec from a read-only mount of the interpreter.
 
     During an exec, container processes can reach it through /proc/PID/exe, and root in a container
@@ -23,7 +23,7 @@ def protect() -> None:
 
 
 if __name__ == "__main__":
-    protect()
+    protect_interpreter()
     from pybernetes.engine.shim.server import serve
 
-    sys.exit(serve())
+    serve()

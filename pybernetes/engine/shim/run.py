@@ -1,6 +1,13 @@
-"""The shim of one container: starts it, logs its output, and records its exit status.
+"""The shim of one container: starts it, logs its output, and records its exit.
 
-It reads `spec.json`, writes `state.json` when the container starts, and writes `exit.json` last.
+The shim forks the container's first process, and the two talk over a socket:
+
+1. The shim writes `state.json`, so that this client or the next can find the process, and sends GO.
+2. The child sets itself up. With a TTY, it sends TERMINAL and the PTY's master on the way.
+3. The child's exec closes the socket. If the set-up fails, the child sends the error first.
+
+The shim then copies the output until the first process exits. It kills the remaining processes,
+and writes `exit.json` last.
 """
 
 import fcntl
@@ -11,133 +18,180 @@ import select
 import signal
 import socket
 from contextlib import suppress
+from typing import NoReturn
 
-from pybernetes.linux import namespaces, prctl, users
+from pybernetes.linux import prctl
 from pybernetes.linux.pids import exit_descriptor, start_time
 
-from ..spec import Exited, Spec, Started, StartError
-from . import leftovers
+from ..spec import EXIT_FILE, LOG_FILE, STATE_FILE, Exited, Spec, Started, StartError, describe
+from . import exit_codes, leftovers
 from .console import READ_BYTES, Console, listen, streams
-from .descriptors import receive
-from .init import TERMINAL, container
+from .descriptors import Streams, receive
 from .log import Log, now
+from .protocol import OK
+from .setup import cgroups, isolation
+from .setup.steps import become_program
+from .terminal import make_terminal
 
-SHIM_OOM_SCORE_ADJ = "-999"
-"""The shim's oom_score_adj, as in other engines, since a container dies with its shim."""
+GO = b"1"
+TERMINAL = b"\0"
+PRIVATE_UMASK = 0o077
+"""The shim's own umask, which keeps the logs from other users."""
+SHIM_OOM_SCORE = -999
+"""As in other engines, since a container dies with its shim."""
 
 
-def run(directory: str, boot: str, client: socket.socket) -> int:
-    """Run the container in `directory` until it exits; return the shim's exit code.
-
-    `client` receives `ok` once the program runs, or else the error.
-    """
-    with open(f"{directory}/spec.json") as file:
-        spec = Spec.parse(json.load(file))
-    os.umask(0o077)  # the logs must be private
-    for layer in (*spec.layers, *spec.volume_layers):  # nobody removes them until this exits
-        fcntl.flock(os.open(layer, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
+def run(directory: str, boot: str, client: socket.socket) -> None:
+    """Run the container in `directory` until it exits. Raises StartError, OSError."""
+    spec = Spec.read(directory)
+    os.umask(PRIVATE_UMASK)
+    _lock_layers(spec)
     listener = listen(directory)
-    child_streams, outputs, stdin = streams(spec)
-    shim_socket, child_socket = socket.socketpair()
-    enter_namespaces(spec)
+    pipes = streams(spec)
+    started_at = now()
+    pid, child = _fork_first_process(spec, pipes.container_ends)
+    end = _open_end_descriptor(spec, pid)
+    shim = os.getpid()
+    state = Started(started_at, pid=pid, shim=shim, shim_started=start_time(shim) or "", boot=boot)
+    _record_start(directory, state, is_durable=spec.runs_once)
+    cgroups.set_oom_score(SHIM_OOM_SCORE)
+    try:
+        with child:
+            terminal = _wait_for_exec(child)
+    except StartError:
+        os.waitpid(pid, 0)
+        os.unlink(f"{directory}/{STATE_FILE}")
+        raise
+    with client, suppress(BrokenPipeError):  # the client has exited; the next one finds this shim
+        client.sendall(OK.encode())
+    if terminal is not None:
+        pipes = pipes._replace(outputs={terminal: "stdout"}, stdin=terminal if spec.stdin else None)
+    log = Log(f"{directory}/{LOG_FILE}", spec.log_bytes_max, spec.log_files_max, spec.log_link)
+    console = Console(
+        log=log,
+        outputs=pipes.outputs,
+        stdin=pipes.stdin,
+        listener=listener,
+        spec=spec,
+        terminal=terminal,
+    )
+    status = _watch(spec, console, pid=pid, end=end)
+    _record_exit(directory, spec, status)
+
+
+def _lock_layers(spec: Spec) -> None:
+    """Keep the image store from removing the container's layers until this process exits."""
+    for layer in (*spec.layers, *spec.volume_layers):
+        fcntl.flock(os.open(layer, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
+
+
+def _fork_first_process(spec: Spec, pipes: Streams | None) -> tuple[int, socket.socket]:
+    """Return the PID of the child, and the socket to it."""
+    to_child, to_shim = socket.socketpair()
+    isolation.prepare_to_create(spec)
     prctl.adopt_orphans()
-    started = now()
     pid = os.fork()
     if pid == 0:
-        shim_socket.close()
-        container(spec, child_streams, child_socket)
-    child_socket.close()
-    for descriptor in set(child_streams or ()):
+        to_child.close()
+        _be_first_process(spec, pipes, to_shim)
+    to_shim.close()
+    for descriptor in pipes or ():
         os.close(descriptor)
-    exit_fd = exit_descriptor(pid)
-    if spec.builder:  # its exit counts as the container's
-        either = select.epoll()
-        for descriptor in (exit_fd, exit_descriptor(spec.builder)):
-            either.register(descriptor, select.EPOLLIN)
-        exit_fd = either.fileno()
-    # Record the process before it execs, so that this client or the next can find it.
-    record_start(directory, pid, started, boot)
-    if spec.runs_once:  # the record must outlast a power loss
-        os.fsync(descriptor := os.open(directory, os.O_RDONLY | os.O_DIRECTORY))
-        os.close(descriptor)
-    terminal, error_text = wait_for_exec(shim_socket)
+    return pid, to_child
+
+
+def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) -> NoReturn:
+    def open_streams() -> Streams:
+        if pipes is not None:
+            return pipes
+        master, peer = make_terminal("/dev/ptmx")
+        socket.send_fds(shim, [TERMINAL], [master])
+        return peer, peer, peer
+
+    try:
+        prctl.die_with_parent()  # before GO, which proves that the shim was still alive then
+        if shim.recv(len(GO)):
+            become_program(spec, open_streams=open_streams)
+    except Exception as error:  # only the shim can report it, even if it is a bug
+        shim.sendall(describe(error).encode())
+    finally:
+        os._exit(exit_codes.NOT_FOUND)
+
+
+def _open_end_descriptor(spec: Spec, pid: int) -> int:
+    """Return a descriptor that becomes readable when the first process exits, or its build."""
+    if not spec.builder:
+        return exit_descriptor(pid)
+    with select.epoll() as either:
+        either.register(exit_descriptor(pid), select.EPOLLIN)
+        either.register(exit_descriptor(spec.builder), select.EPOLLIN)
+        return os.dup(either.fileno())
+
+
+def _wait_for_exec(child: socket.socket) -> int | None:
+    """Let the child run its program; return the master of its PTY, if any. Raises StartError."""
+    terminal = None
+    error_text = b""
+    with suppress(BrokenPipeError, ConnectionResetError):  # the child was killed, which is its exit
+        child.sendall(GO)
+        while True:
+            data, descriptors = receive(child, READ_BYTES, descriptors_max=1)
+            if not data:
+                break
+            if descriptors:
+                terminal = descriptors[0]
+            error_text += data.removeprefix(TERMINAL)
     if error_text:
-        os.waitpid(pid, 0)
-        os.unlink(f"{directory}/state.json")
         raise StartError(error_text.decode(errors="replace"))
-    with suppress(BrokenPipeError):  # the client has exited; the next one finds this shim
-        client.sendall(b"ok")
-    client.close()
-    if terminal is not None:
-        outputs, stdin = {terminal: "stdout"}, terminal if spec.stdin else None
-    log = Log(f"{directory}/log", spec.log_bytes_max, spec.log_files_max, spec.log_link)
-    console = Console(log, outputs, stdin, listener, spec, terminal)
-    del child_streams, shim_socket, child_socket
-    gc.freeze()
+    return terminal
+
+
+def _watch(spec: Spec, console: Console, *, pid: int, end: int) -> int:
+    """Copy the streams until the container has no process; return the first one's wait status."""
+
+    def kill_all() -> None:
+        leftovers.kill(process_group=pid, cgroups=spec.cgroups)
+
+    gc.freeze()  # or a collection would copy the pages that all shims share
     gc.enable()
-    signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap(but=pid))
-    leftovers.reap(but=pid)
-    console.run(exit_fd, lambda: leftovers.kill(pid, spec.cgroups))
-    select.select([exit_fd], [], [])  # it may have closed its output early
-    leftovers.kill(pid, spec.cgroups)
+    signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap(except_pid=pid))
+    leftovers.reap(except_pid=pid)
+    console.run(end, kill_all)
+    select.select([end], [], [])  # the container may have closed its output early
+    kill_all()
     _, status = os.waitpid(pid, 0)
-    leftovers.end()
-    record_exit(directory, spec, os.waitstatus_to_exitcode(status))
-    return 0
+    leftovers.end_descendants()
+    return status
 
 
-def enter_namespaces(spec: Spec) -> None:
-    """Become root of a rootless container's user namespace, and set the child's PID namespace."""
-    if spec.cluster_userns and not spec.inside_userns:
-        namespaces.enter(spec.cluster_userns)
-    elif spec.mode.is_rootless and not spec.inside_userns:
-        users.enter_own()
-    if spec.pidns:
-        namespaces.enter(spec.pidns)
-    elif spec.mode.has_namespaces and not spec.host_pid:
-        namespaces.unshare(namespaces.PID)
+def _record_start(directory: str, state: Started, *, is_durable: bool) -> None:
+    _write_record(f"{directory}/{STATE_FILE}", state)
+    if is_durable:  # the file's existence is enough; see `Container.started`
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        os.fsync(descriptor)
+        os.close(descriptor)
 
 
-def wait_for_exec(child: socket.socket) -> tuple[int | None, bytes]:
-    """Let the container exec; return the PTY master, if any, and the error message."""
-    terminal, error_text = None, b""
-    with suppress(BrokenPipeError):  # the child has failed; its error follows
-        child.sendall(b"1")
-    while True:
-        try:
-            data, descriptors = receive(child, READ_BYTES, 1)
-        except ConnectionResetError:  # the child exited before reading
-            data = b""
-        if not data:
-            return terminal, error_text
-        terminal = descriptors[0] if descriptors else terminal
-        error_text += data.removeprefix(TERMINAL)
+def _record_exit(directory: str, spec: Spec, status: int) -> None:
+    exited = Exited(
+        code=exit_codes.of_status(status),
+        finished_at=now(),
+        signal=os.WTERMSIG(status) if os.WIFSIGNALED(status) else 0,
+        oom_killed=bool(spec.oom) and _count_oom_kills(spec.oom) > 0,
+    )
+    _write_record(f"{directory}/{EXIT_FILE}", exited)
 
 
-def record_start(directory: str, pid: int, started: str, boot: str) -> None:
-    """Write `state.json`."""
-    state = Started(started, pid, os.getpid(), start_time(os.getpid()) or "", boot)
-    write_json(f"{directory}/state.json", state._asdict())
-    with suppress(PermissionError), open("/proc/self/oom_score_adj", "w") as file:
-        file.write(SHIM_OOM_SCORE_ADJ)
-
-
-def record_exit(directory: str, spec: Spec, code: int) -> None:
-    """Write `exit.json`."""
-    is_oom = bool(spec.oom) and oom_kills(spec.oom) > 0
-    exited = Exited(code if code >= 0 else 128 - code, now(), max(0, -code), is_oom)
-    write_json(f"{directory}/exit.json", exited._asdict())
-
-
-def oom_kills(path: str) -> int:
-    """Return a cgroup's OOM kill count."""
+def _count_oom_kills(path: str) -> int:
     with suppress(OSError), open(path) as file:  # the cgroup may be gone
-        return next((int(line.split()[1]) for line in file if line.startswith("oom_kill ")), 0)
+        for line in file:
+            name, _, count = line.partition(" ")
+            if name == "oom_kill":
+                return int(count)
     return 0
 
 
-def write_json(path: str, value: object) -> None:
-    """Write a JSON file atomically."""
-    with open(path + ".partial", "w") as file:
-        json.dump(value, file)
-    os.rename(path + ".partial", path)
+def _write_record(path: str, record: Started | Exited) -> None:
+    with open(f"{path}.partial", "w") as file:
+        json.dump(record._asdict(), file)
+    os.rename(f"{path}.partial", path)

@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.engine.client import RUN, SERVE, shims
+from pybernetes.engine.client import shims
 from pybernetes.engine.host import directory_locks
+from pybernetes.engine.shim.protocol import RUN, SERVE
 from pybernetes.linux.pids import read_proc_file
 from tests.support.builds import images
 from tests.support.builds.projects import project_in

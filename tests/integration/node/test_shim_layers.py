@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine import client
-from pybernetes.engine.client import RUN, SERVE, Engine, shims
+from pybernetes.engine.client import Engine, shims
 from pybernetes.engine.core.manifests import LAYERS_MAX
+from pybernetes.engine.shim.protocol import RUN, SERVE
 from pybernetes.engine.spec import ROOT, Spec, StartError
 from pybernetes.linux.pids import gone
 

@@ -1,4 +1,4 @@
-"""Builds a traced container's root from its spec: what is mounted where, and in which order.
+"""Builds a traced container's root: the tracer's way of carrying out `setup/layout.py`.
 
 Each command that enters the container repeats these steps, and finds the files of the first run.
 """
@@ -9,7 +9,8 @@ import stat
 from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import Ownership
 
-from ...spec import Spec
+from ...spec import Mount, Spec
+from ..setup.layout import lay_out
 from .layers import link_or_copy
 from .root import SHARED_WITH_HOST, Root
 
@@ -28,15 +29,52 @@ def build_root(spec: Spec, container_pid: int) -> Root:
         root.add_mount(path, path)
     if spec.layers:
         _mount_shared_memory(root, spec)
-    _mount_generated_files(root, spec)
-    _mount_volumes(root, spec)
-    for image_volume in spec.volumes:  # these keep the image's contents
-        directory = _create_path(root, image_volume, is_directory=True)
-        if directory not in root.mounts:
-            root.set_read_only(directory, read_only=False)
-    _create_path(root, spec.working_dir or "/", is_directory=True)
-    root.set_read_only(b"", read_only=spec.read_only_root)
+    lay_out(spec, _TracedRoot(spec, root))
     return root
+
+
+class _TracedRoot:
+    """The `RootBuilder` that fills the tracer's table of mounts."""
+
+    def __init__(self, spec: Spec, root: Root) -> None:
+        self._spec = spec
+        self._root = root
+
+    def write_file(self, path: str, text: str) -> None:
+        if path in self._spec.etc:  # a shared file will cover it
+            return
+        source = f"{self._spec.scratch}/{os.path.basename(path)}"
+        if not os.path.exists(source):
+            with open(source, "w") as file:
+                file.write(text)
+        _mount(self._root, path, source)
+
+    def mount(self, mount: Mount) -> None:
+        is_in_atomic_volume = "/.." in mount.source and mount in self._spec.mounts
+        source = self._pin(mount) if is_in_atomic_volume else mount.source
+        _mount(self._root, mount.target, source, read_only=mount.read_only)
+
+    def add_image_volume(self, path: str) -> None:
+        directory = _create_path(self._root, path, is_directory=True)
+        if directory not in self._root.mounts:
+            self._root.set_read_only(directory, read_only=False)
+
+    def create_directory(self, path: str) -> None:
+        _create_path(self._root, path, is_directory=True)
+
+    def make_read_only(self) -> None:
+        self._root.set_read_only(b"", read_only=True)
+
+    def _pin(self, mount: Mount) -> str:
+        """Return a path of a subPath's file that outlasts the next update of its ConfigMap.
+
+        A real mount would keep that file alive, and here a hard link does.
+        """
+        index = self._spec.mounts_in_order().index(mount)
+        pinned = f"{self._spec.scratch}/mount-{index}"
+        if os.path.isfile(mount.source) and not os.path.exists(pinned):
+            link_or_copy(mount.source, pinned)
+        return pinned if os.path.exists(pinned) else mount.source
 
 
 def _mount_shared_memory(root: Root, spec: Spec) -> None:
@@ -44,27 +82,6 @@ def _mount_shared_memory(root: Root, spec: Spec) -> None:
     if not os.path.exists(directory):
         _create_directory(os.fsencode(directory), mode=0o1777)
     _mount(root, "/dev/shm", directory)
-
-
-def _mount_generated_files(root: Root, spec: Spec) -> None:
-    own_files = {path: f"{spec.scratch}/{os.path.basename(path)}" for path in spec.files}
-    for path, source in {**own_files, **spec.etc}.items():
-        if not os.path.exists(source):
-            with open(source, "w") as file:
-                file.write(spec.files[path])
-        is_read_only = spec.read_only_root and path in spec.etc and path != "/etc/hosts"
-        _mount(root, path, source, read_only=is_read_only)
-
-
-def _mount_volumes(root: Root, spec: Spec) -> None:
-    for index, mount in enumerate(spec.mounts_in_order()):
-        # The next update of a ConfigMap removes the file that a subPath names. A real mount would
-        # keep that file alive, and here a hard link does.
-        pinned = f"{spec.scratch}/mount-{index}"
-        if "/.." in mount.source and os.path.isfile(mount.source) and not os.path.exists(pinned):
-            link_or_copy(mount.source, pinned)
-        source = pinned if os.path.exists(pinned) else mount.source
-        _mount(root, mount.target, source, read_only=mount.read_only)
 
 
 def _mount(root: Root, target: str, source: str, *, read_only: bool = False) -> None:

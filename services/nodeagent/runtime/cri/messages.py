@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from pybernetes.engine.kernel_paths import MASKED_PATHS, READ_ONLY_PATHS
 from pybernetes.rpc.cri import v1_pb2 as pb
 
 from ...config import Config
@@ -25,14 +26,6 @@ PROPAGATION: Final = {
     "HostToContainer": pb.PROPAGATION_HOST_TO_CONTAINER,
     "Bidirectional": pb.PROPAGATION_BIDIRECTIONAL,
 }
-MASKED_PATHS: Final = (
-    *("/proc/asound", "/proc/acpi", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
-    *("/proc/latency_stats", "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug"),
-    *("/proc/scsi", "/sys/firmware", "/sys/devices/virtual/powercap"),
-)
-READ_ONLY_PATHS: Final = (
-    *("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"),
-)
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 NANOS_PER_MICRO: Final = 1000
 Profile = pb.SecurityProfile

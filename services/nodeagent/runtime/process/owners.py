@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 
 from pybernetes.engine import spec as engine
+from pybernetes.engine.container_user import with_resolved_user
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.host import container_files, user_namespace, volume_owners
 from pybernetes.engine.images.store import Store, has_owners
-from pybernetes.engine.shim import identity
 from pybernetes.engine.spec import Spec
 from pybernetes.linux.users import Ids
 from pybernetes.uninterrupted import in_thread
@@ -72,7 +72,7 @@ async def adapted(spec: Spec, mounts: Sequence[BoundMount], store: Store, locks:
 def _user(spec: Spec, layers: Sequence[Path]) -> Ids:
     """Return the IDs that own the files of the container's user; root's if it has no such user."""
     try:
-        resolved = identity.resolved(spec, partial(_in_layers, layers))
+        resolved = with_resolved_user(spec, partial(_in_layers, layers))
     except engine.StartError:  # the shim reports it
         return ROOT
     uid, gid = resolved.uid or 0, resolved.gid or 0

@@ -20,7 +20,6 @@ from pybernetes.component.timers import MovableClock
 from pybernetes.engine import spec as engine
 from pybernetes.engine.attach import ProcessAttach, attach
 from pybernetes.engine.client import (
-    ENTER,
     START_TIMEOUT_S,
     Engine,
     kill_unfinished,
@@ -33,6 +32,7 @@ from pybernetes.engine.host.container_files import remove
 from pybernetes.engine.host.owner_keeping import detect_owner_keeping
 from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.engine.logs import read_log
+from pybernetes.engine.shim.protocol import ENTER
 from pybernetes.engine.spec import Spec
 from pybernetes.engine.stopping import ignores_stop_signal, stop
 from pybernetes.linux import high_ports

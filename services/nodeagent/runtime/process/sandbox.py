@@ -10,7 +10,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from pybernetes.engine.host import user_namespace
-from pybernetes.engine.spec import USERS
+from pybernetes.engine.spec import IDS_PER_NAMESPACE
 from pybernetes.linux import mounting, namespaces
 from pybernetes.machinery.host_restrictions import format_needs_root
 
@@ -49,7 +49,7 @@ def first_user(ip: str) -> int:
 
     The range is derived from the low bits of the pod's IP address, so that all fit into 32 bits.
     """
-    return ((int(IPv4Address(ip)) % PODS_MAX) + 1) * USERS
+    return ((int(IPv4Address(ip)) % PODS_MAX) + 1) * IDS_PER_NAMESPACE
 
 
 def unsupported_reason(config: SandboxConfig, *, has_namespaces: bool) -> str:

@@ -5,7 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from pybernetes.engine.client import RUN, SHIM, kill_unfinished, shims
+from pybernetes.engine.client import SHIM, kill_unfinished, shims
+from pybernetes.engine.shim.protocol import RUN
 
 
 def start(run: Path) -> "subprocess.Popen[bytes]":

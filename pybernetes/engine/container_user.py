@@ -1,0 +1,63 @@
+"""Decides a container's user, groups and HOME, from its spec and its image's accounts.
+
+A container on the host's files gets only the IDs in its spec, not the host's memberships.
+Source: containerd, pkg/oci (WithUser, WithAdditionalGIDs); runc, libcontainer (prepareEnv).
+"""
+
+from collections.abc import Callable, Sequence
+
+from .accounts import GroupEntry, PasswdEntry, is_id, read_group, read_passwd
+from .spec import Spec, StartError
+
+PASSWD = "/etc/passwd"
+GROUP = "/etc/group"
+
+
+def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
+    """Return a spec with its UID, GID and all of its groups as numbers. Raises StartError.
+
+    `locate` returns the path under which this process finds a file of the image.
+    """
+    if not spec.layers:
+        return spec
+    wanted = spec.user if spec.uid is None else str(spec.uid)
+    user_name, _, group_name = wanted.partition(":")
+    user = _find_user(user_name or "0", read_passwd(locate(PASSWD)))
+    image_groups = read_group(locate(GROUP))
+    gid = _find_gid(group_name, image_groups) if group_name else user.gid
+    groups = set(spec.groups)
+    if user.name and not spec.strict_groups:
+        groups.update(group.gid for group in image_groups if user.name in group.members)
+    return spec._replace(
+        uid=user.uid,
+        gid=gid if spec.gid is None else spec.gid,
+        groups=sorted(groups),
+    )
+
+
+def with_home(spec: Spec) -> Spec:
+    """Inside a container, return a resolved spec with HOME, by default its user's directory."""
+    if not spec.layers or "HOME" in spec.env:
+        return spec
+    user = _find_user(str(spec.uid), read_passwd(PASSWD))
+    return spec._replace(env={**spec.env, "HOME": user.home or "/"})
+
+
+def _find_user(name: str, users: Sequence[PasswdEntry]) -> PasswdEntry:
+    """Look up a name or a UID. A UID needs no entry, and then has root's group."""
+    if is_id(name):
+        unlisted = PasswdEntry(name="", uid=int(name), gid=0, home="")
+        return next((user for user in users if user.uid == unlisted.uid), unlisted)
+    for user in users:
+        if user.name == name:
+            return user
+    raise StartError(f"unable to find user {name}: no matching entries in passwd file")
+
+
+def _find_gid(name: str, groups: Sequence[GroupEntry]) -> int:
+    if is_id(name):
+        return int(name)
+    for group in groups:
+        if group.name == name:
+            return group.gid
+    raise StartError(f"unable to find group {name}: no matching entries in group file")

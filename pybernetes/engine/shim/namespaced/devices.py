@@ -1,0 +1,132 @@
+"""A container's /dev. `collect` runs before pivot_root, and `mount_dev` after it.
+
+Differs: no device cgroup guards the host's devices. Instead, all that an unprivileged container can
+write to is mounted with `nodev`, and each device that it may use is a mount of its own.
+"""
+
+import os
+import stat
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from pybernetes.linux import users
+from pybernetes.linux.mounting import MS, copy_mount, mount, unmount
+
+from ...spec import Spec
+from . import mount_points
+
+STANDARD_DEVICES = (
+    "/dev/null",
+    "/dev/zero",
+    "/dev/full",
+    "/dev/random",
+    "/dev/urandom",
+    "/dev/tty",
+)
+SYMLINKS = {
+    "/dev/fd": "/proc/self/fd",
+    "/dev/stdin": "/proc/self/fd/0",
+    "/dev/stdout": "/proc/self/fd/1",
+    "/dev/stderr": "/proc/self/fd/2",
+    "/dev/ptmx": "pts/ptmx",
+}
+DIRECTORIES = ("/dev/pts", "/dev/mqueue", "/dev/shm")
+CONSOLE = "/dev/console"
+NEVER_THE_HOSTS = frozenset({*STANDARD_DEVICES, *SYMLINKS, *DIRECTORIES, CONSOLE})
+"""The entries that are a container's own, even if it is privileged."""
+TTY_GID = 5
+"""The group `tty` of every distribution."""
+
+
+class DevEntries(NamedTuple):
+    """What /dev gets from the host, by the container's path."""
+
+    clones: dict[str, int]
+    host_devices: dict[str, os.stat_result]
+    """The nodes to create for a privileged container."""
+
+
+def device_flags(spec: Spec) -> int:
+    """Return the mount flags of a file system on which the container may find or create devices."""
+    return 0 if spec.privileged else MS.NODEV
+
+
+def collect(spec: Spec) -> DevEntries:
+    sources = {path: path for path in STANDARD_DEVICES}
+    clones = _clone_devices({**sources, **spec.devices}, spec.scratch)
+    if spec.shm:
+        clones["/dev/shm"] = copy_mount(spec.shm)
+    gets_all = spec.privileged and spec.mode.is_host_root
+    return DevEntries(clones, host_devices=_list_host_devices() if gets_all else {})
+
+
+def mount_dev(spec: Spec, entries: DevEntries) -> None:
+    mount_points.create_for_kernel("/dev")
+    options = f"mode=755,size=64k,uid={spec.first_user},gid={spec.first_user}"
+    mount("tmpfs", "/dev", "tmpfs", MS.NOSUID | device_flags(spec), options)
+    for path, target in SYMLINKS.items():
+        os.symlink(target, path)
+    for path in DIRECTORIES:
+        os.mkdir(path)
+    _mount_terminals(spec)
+    if not (spec.mode.is_rootless and spec.host_ipc):  # only root may mount the host's queues
+        mount("mqueue", "/dev/mqueue", "mqueue", MS.INERT)
+    if not spec.shm:
+        mount("tmpfs", "/dev/shm", "tmpfs", MS.INERT, "mode=1777,size=64m")
+    for path, device in entries.host_devices.items():
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        os.mknod(path, device.st_mode, device.st_rdev)
+    for path, clone in entries.clones.items():
+        mount_points.attach(clone, path)
+
+
+def _mount_terminals(spec: Spec) -> None:
+    options = "newinstance,ptmxmode=0666,mode=0620"
+    if users.last_ids().gid >= TTY_GID:  # without subordinate IDs, there is only one group
+        options += f",gid={spec.first_user + TTY_GID}"
+    mount("devpts", "/dev/pts", "devpts", MS.NOSUID | MS.NOEXEC, options)
+
+
+def _clone_devices(sources: Mapping[str, str], scratch: str) -> dict[str, int]:
+    mount("tmpfs", scratch, "tmpfs", MS.NOSUID | MS.NOEXEC, "size=64k")  # the clones keep it alive
+    clones = {}
+    for number, (target, source) in enumerate(sources.items()):
+        clones[target] = _clone_device(source, new_node=f"{scratch}/{number}")
+    unmount(scratch)
+    return clones
+
+
+def _clone_device(source: str, *, new_node: str) -> int:
+    """Clone a new node if possible, since root in a container may change its owner and mode."""
+    device = os.stat(source)
+    if not _is_device(device):
+        return copy_mount(source)
+    try:
+        _create_node(new_node, like=device)
+    except PermissionError:  # in a user namespace
+        return copy_mount(source, MS.RDONLY)
+    return copy_mount(new_node)
+
+
+def _create_node(path: str, *, like: os.stat_result) -> None:
+    os.mknod(path, like.st_mode, like.st_rdev)
+    os.chown(path, like.st_uid, like.st_gid)
+    os.chmod(path, stat.S_IMODE(like.st_mode))
+
+
+def _list_host_devices() -> dict[str, os.stat_result]:
+    devices = {}
+    for directory, subdirectories, names in os.walk("/dev"):
+        if directory in NEVER_THE_HOSTS:
+            subdirectories.clear()
+            continue
+        for name in names:
+            path = f"{directory}/{name}"
+            info = os.lstat(path)
+            if _is_device(info) and path not in NEVER_THE_HOSTS:
+                devices[path] = info
+    return devices
+
+
+def _is_device(info: os.stat_result) -> bool:
+    return stat.S_ISCHR(info.st_mode) or stat.S_ISBLK(info.st_mode)

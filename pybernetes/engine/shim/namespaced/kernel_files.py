@@ -1,0 +1,89 @@
+"""Mounts a container's /proc, /sys and /sys/fs/cgroup, after pivot_root."""
+
+import os
+from collections.abc import Sequence
+
+from pybernetes.linux.mounting import MS, Mounted, change, copy_mount, mount, put_mount
+
+from ...kernel_paths import MASKED_PATHS, READ_ONLY_PATHS
+from ...spec import Spec
+from . import mount_points
+
+CGROUPS = "/sys/fs/cgroup"
+HOST_ONLY_OPTIONS = ("rw", "ro", "release_agent=")
+"""The options of a cgroup hierarchy that are left out when it is mounted again."""
+
+
+def mount_proc() -> None:
+    mount_points.create_for_kernel("/proc")
+    mount("proc", "/proc", "proc", MS.INERT)
+
+
+def mount_sys(spec: Spec, *, host_sys: str) -> None:
+    mount_points.create_for_kernel("/sys")
+    try:
+        mount("sysfs", "/sys", "sysfs", _sys_flags(spec))
+    except OSError:  # rootless: in the host's network, or if parts of the host's /sys are masked
+        if spec.mode.is_host_root:
+            raise
+        _copy_sys(host_sys, _sys_flags(spec))
+
+
+def mount_cgroups(spec: Spec, host_mounts: Sequence[Mounted]) -> None:
+    """Mount the hierarchies of the cgroup version that the host uses."""
+    hierarchies = [
+        mounted
+        for mounted in host_mounts
+        if mounted.type in ("cgroup", "cgroup2") and mounted.path.startswith(CGROUPS)
+    ]
+    unified = [hierarchy for hierarchy in hierarchies if hierarchy.path == CGROUPS]
+    # A hybrid host's cgroup2 mount is left out, or programs would look for their limits there.
+    version_1 = [hierarchy for hierarchy in hierarchies if hierarchy.type == "cgroup"]
+    if unified:
+        _mount_hierarchy(unified[-1], spec)
+    elif version_1:
+        mount("tmpfs", CGROUPS, "tmpfs", MS.INERT, "mode=755,size=64k")
+        for hierarchy in version_1:
+            _mount_hierarchy(hierarchy, spec)
+        change(CGROUPS, MS.BIND | MS.REMOUNT | _sys_flags(spec))
+
+
+def mask() -> None:
+    """Cover the paths that reveal the host, and protect those that would change it."""
+    for path in filter(os.path.exists, READ_ONLY_PATHS):
+        mount(path, path, flags=MS.BIND | MS.REC)
+        mount_points.remount_read_only(path)
+    for path in filter(os.path.exists, MASKED_PATHS):
+        if os.path.isdir(path):
+            mount("tmpfs", path, "tmpfs", MS.INERT | MS.RDONLY, "size=4k")
+        else:
+            mount("/dev/null", path, flags=MS.BIND)
+
+
+def _sys_flags(spec: Spec) -> int:
+    return MS.INERT if spec.privileged else MS.INERT | MS.RDONLY
+
+
+def _copy_sys(host_sys: str, flags: int) -> None:
+    """Show the host's /sys without /sys/fs, whose cgroup mounts could not be removed from a copy.
+
+    In the container's cgroup namespace their roots would be `/..`, which crashes Java.
+    """
+    mount("tmpfs", "/sys", "tmpfs", MS.INERT, "mode=555,size=64k")
+    os.makedirs(CGROUPS)
+    for name in sorted(set(os.listdir(host_sys)) - {"fs"}):
+        os.mkdir(f"/sys/{name}")
+        put_mount(copy_mount(f"{host_sys}/{name}", MS.RDONLY), f"/sys/{name}")
+    change("/sys", MS.BIND | MS.REMOUNT | flags)
+
+
+def _mount_hierarchy(hierarchy: Mounted, spec: Spec) -> None:
+    host_options = hierarchy.options.split(",")
+    options = [option for option in host_options if not option.startswith(HOST_ONLY_OPTIONS)]
+    os.makedirs(hierarchy.path, exist_ok=True)
+    try:
+        mount(hierarchy.type, hierarchy.path, hierarchy.type, _sys_flags(spec), ",".join(options))
+    except OSError:
+        # Rootless, a sandbox may forbid it. Programs then find no limits, as without cgroups.
+        if not spec.mode.is_rootless:
+            raise

@@ -1,0 +1,77 @@
+"""Builds a container's root from real mounts, and makes it this process's root.
+
+There are two phases. First, each path of the host that the container needs is cloned: a *clone* is
+a descriptor of a mount that is not attached anywhere. Everything else happens after pivot_root, so
+no symlink in an image or a volume can lead to the host's files.
+"""
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+
+from pybernetes.linux import mounting, users
+from pybernetes.linux.mounting import MS
+
+from ...spec import Mount, Spec
+from ..setup.layout import bind_mounts, lay_out
+from . import devices, host_files, kernel_files, mount_points, overlays
+from .volumes import clone_volume
+
+
+def enter_new_root(spec: Spec) -> None:
+    """Build the root, and pivot into it. Raises OSError, StartError."""
+    # Volumes are cloned while the mounts still propagate, which some of them must keep doing.
+    volumes = {mount: clone_volume(mount, spec) for mount in bind_mounts(spec)}
+    # Each pod lengthens the host's table, so an image's container parses only a part of it.
+    host_mounts = mounting.below(kernel_files.CGROUPS if spec.layers else "/")
+    mounting.change("/", MS.REC | MS.PRIVATE)
+    dev = devices.collect(spec)
+    if spec.layers:
+        overlays.mount_image(spec)
+        of_host = None
+    else:
+        of_host = host_files.mount_root(spec, host_mounts)
+    sys.meta_path.clear()  # from here on an import would run the image's code, as root
+    with mounting.pivoted(f"{spec.scratch}/root") as old_root:
+        root_parts = host_files.complete_root(spec, of_host) if of_host else []
+        kernel_files.mount_proc()
+        kernel_files.mount_sys(spec, host_sys=f"{old_root}/sys")
+        kernel_files.mount_cgroups(spec, host_mounts)
+        devices.mount_dev(spec, dev)
+        if spec.masked_proc and not spec.privileged:
+            kernel_files.mask()
+        users.set_owner(spec.first_user)  # new mount points belong to the container's root
+        lay_out(spec, _MountedRoot(spec, volumes, root_parts))
+        users.set_owner(0)
+
+
+class _MountedRoot:
+    """The `RootBuilder` of a process that has pivoted."""
+
+    def __init__(self, spec: Spec, volumes: Mapping[Mount, int], root_parts: Sequence[str]) -> None:
+        """`root_parts` are writable mounts that count as a part of the root, not as volumes."""
+        self._spec = spec
+        self._volumes = volumes
+        self._root_parts = root_parts
+
+    def write_file(self, path: str, text: str) -> None:
+        mount_points.replace_file(path, text)
+
+    def mount(self, mount: Mount) -> None:
+        mount_points.attach(self._volumes[mount], mount.target)
+
+    def add_image_volume(self, path: str) -> None:
+        mount_points.create_directory(path)
+        if self._spec.read_only_root:
+            mounting.mount(path, path, flags=MS.BIND)
+
+    def create_directory(self, path: str) -> None:
+        mount_points.create_directory(path)
+
+    def make_read_only(self) -> None:
+        mount_points.remount_read_only("/")
+        volume_targets = [mount.target for mount in self._volumes]
+        for path in self._root_parts:
+            is_covered = mounting.is_below(path, *volume_targets) or not os.path.ismount(path)
+            if not is_covered:
+                mount_points.remount_read_only(path)

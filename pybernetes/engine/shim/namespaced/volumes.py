@@ -1,0 +1,38 @@
+"""Clones the host's path of a volume, with the mount flags that its container gets."""
+
+import os
+import stat
+
+from pybernetes.linux.mounting import MS, copy_mount, opened
+
+from ...spec import Mount, Spec, StartError
+from .devices import device_flags
+
+AS_ON_THE_HOST = 0
+PROPAGATION = {"": MS.PRIVATE, "HostToContainer": MS.SLAVE, "Bidirectional": AS_ON_THE_HOST}
+
+
+def clone_volume(mount: Mount, spec: Spec) -> int:
+    """Return the descriptor of a clone. Raises OSError, StartError."""
+    if not mount.is_resolved:
+        return _clone(mount.source, mount, spec)
+    # Another container may put a symlink into a subPath at any time, so it is held open.
+    with opened(mount.source, os.O_NOFOLLOW) as held:
+        if os.readlink(held) != mount.source or stat.S_ISLNK(os.stat(held).st_mode):
+            text = "the subPath has changed since it was checked"
+            raise StartError(f"mounting {mount.source}: {text}")
+        return _clone(held, mount, spec)
+
+
+def _clone(path: str, mount: Mount, spec: Spec) -> int:
+    top_flags = MS.RDONLY if mount.read_only else 0
+    recursive_flags = device_flags(spec)
+    if mount.recursive_read_only:
+        recursive_flags |= top_flags
+    return copy_mount(
+        path,
+        recursive_flags,
+        top=top_flags,
+        propagation=PROPAGATION[mount.propagation],
+        userns=spec.userns,
+    )

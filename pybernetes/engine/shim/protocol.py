@@ -1,0 +1,30 @@
+"""The requests that `client.Engine` sends to the fork server.
+
+For each request, the client passes a new socket over the server's standard input. On that socket it
+sends a length, with any descriptors, and then so many bytes of JSON. The JSON has a verb, a
+directory, and the verb's own fields. The response is text, up to the end of the socket.
+
+A process has its verb and directory in its command line, where later releases look for them too.
+"""
+
+import struct
+
+SERVE = "serve"
+"""The verb of the fork server itself."""
+RUN = "run"
+"""Start a container. The response is OK or an error."""
+ENTER = "enter"
+"""Run a command in a container. The response is its exit code."""
+PAUSE = "pause"
+"""Create a PID namespace to share. The response has its PIDs, in JSON."""
+USERS = "users"
+"""Create a user namespace to share. The response is OK or an error."""
+PROBE = "probe"
+"""Try to create namespaces. The response is a result of `namespace_probe`."""
+TRACE = "trace"
+"""Try to trace a process. The response is OK or empty."""
+ASSEMBLE = "assemble"
+"""Create the root of a traced container. The response is OK or an error."""
+
+OK = "ok"
+LENGTH = struct.Struct(">I")

@@ -1,0 +1,74 @@
+"""Applies a container's AppArmor profile, capabilities, no_new_privs and seccomp filter.
+
+Some of that needs privileges, and some must follow the switch to the container's user, so there are
+two calls. `is_nested` says that the switch enters a user namespace; see `switch_user.py`.
+"""
+
+import base64
+import os
+from collections.abc import Sequence
+
+from pybernetes.linux import capabilities, landlock, prctl
+
+from ...spec import Spec
+from ..namespaced import host_secrets
+
+APPARMOR_ATTRIBUTE = "/proc/self/attr/apparmor/exec"
+SHARED_LSM_ATTRIBUTE = "/proc/self/attr/exec"
+"""What a kernel has instead if it cannot stack security modules."""
+INSPECTING_CAPABILITIES = frozenset({capabilities.SYS_PTRACE, capabilities.SYS_ADMIN})
+
+
+def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
+    """Apply the restrictions that need privileges."""
+    if spec.apparmor:
+        _request_apparmor_profile(spec.apparmor)
+    if _needs_early_seccomp(spec, is_nested=is_nested):
+        _load_seccomp(spec)
+    if spec.capabilities is None or is_nested:
+        return
+    if spec.mode.has_namespaces:
+        capabilities.keep_after_exec(spec.capabilities)
+    elif os.geteuid() == 0:
+        _limit_root_without_namespaces(spec, spec.capabilities)
+
+
+def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
+    """Apply the remaining restrictions."""
+    if spec.capabilities is not None and is_nested:
+        capabilities.keep_after_exec(spec.capabilities)
+    # A plain container may load a filter only with no_new_privs.
+    if spec.no_new_privileges or (spec.seccomp and not spec.mode.has_mounts):
+        prctl.prctl(prctl.SET_NO_NEW_PRIVS)
+    if not _needs_early_seccomp(spec, is_nested=is_nested):
+        _load_seccomp(spec)
+
+
+def _request_apparmor_profile(profile: str) -> None:
+    """Have the next exec apply a profile."""
+    path = APPARMOR_ATTRIBUTE if os.path.exists(APPARMOR_ATTRIBUTE) else SHARED_LSM_ATTRIBUTE
+    with open(path, "w") as file:
+        file.write(f"exec {profile}")
+
+
+def _limit_root_without_namespaces(spec: Spec, allowed: Sequence[int]) -> None:
+    is_masked = host_secrets.is_masked_only(spec)
+    # Root of an unprivileged container may lack the capability to drop others.
+    if is_masked or capabilities.SETPCAP in capabilities.bounding_set():
+        capabilities.keep_after_exec(allowed)
+    if is_masked and INSPECTING_CAPABILITIES.isdisjoint(allowed):
+        landlock.forbid_inspecting_others()  # or /proc/PID/root would lead around the masks
+
+
+def _needs_early_seccomp(spec: Spec, *, is_nested: bool) -> bool:
+    """Return whether the filter must be loaded before the switch of the user.
+
+    Loading needs either no_new_privs or CAP_SYS_ADMIN. Later is better, because an early filter has
+    to allow the calls of the remaining steps.
+    """
+    return spec.mode.has_namespaces and not (spec.no_new_privileges or is_nested)
+
+
+def _load_seccomp(spec: Spec) -> None:
+    if spec.seccomp:
+        prctl.load_seccomp(base64.b64decode(spec.seccomp))

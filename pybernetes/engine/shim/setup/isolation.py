@@ -1,0 +1,91 @@
+"""Creates a container's namespaces, or joins those of a running one.
+
+Each takes two calls. A PID namespace applies only to later children, so the shim prepares that, and
+the user namespace that owns it, before its fork. The child does the rest.
+"""
+
+import fcntl
+import os
+import socket
+
+from pybernetes.linux import namespaces, users
+
+from ...spec import Spec
+from ..namespaced import host_secrets
+from ..namespaced.root import enter_new_root
+
+JOINED_BY_CHILD = ("cgroup", "ipc", "uts", "net", "mnt")
+NS_GET_USERNS = 0xB701
+"""The ioctl that returns the user namespace that owns a namespace."""
+
+
+def prepare_to_create(spec: Spec) -> None:
+    """In the shim: become root of a rootless container, and choose the child's PID namespace."""
+    if not spec.inside_userns:
+        if spec.cluster_userns:
+            namespaces.enter(spec.cluster_userns)
+        elif spec.mode.is_rootless:
+            users.enter_own()
+    if spec.pidns:
+        namespaces.enter(spec.pidns)
+    elif spec.mode.has_namespaces and not spec.host_pid:
+        namespaces.unshare(namespaces.PID)
+
+
+def create(spec: Spec) -> None:
+    """In the child: enter the shared namespaces, and create the container's own, with its root."""
+    if spec.mode.has_namespaces:
+        for shared in (spec.netns, spec.ipcns):
+            if shared:
+                namespaces.enter(shared)
+        namespaces.unshare(_own_kinds(spec))
+        socket.sethostname(spec.hostname)
+        enter_new_root(spec)
+    elif host_secrets.is_masked_only(spec):
+        host_secrets.mask_in_new_namespace(spec.masked)
+
+
+def _own_kinds(spec: Spec) -> int:
+    kinds = namespaces.MOUNT | namespaces.UTS
+    if not (spec.ipcns or spec.host_ipc):
+        kinds |= namespaces.IPC
+    if not (spec.privileged and spec.mode.is_host_root):
+        kinds |= namespaces.CGROUP
+    return kinds
+
+
+def prepare_to_join(spec: Spec, container_pid: int) -> None:
+    """In the shim: enter a container's user and PID namespaces. Raises OSError."""
+    if not _may_have_namespaces(spec):
+        return
+    # The first process itself may be in a nested user namespace, which does not own its mounts.
+    with open(f"/proc/{container_pid}/ns/mnt") as mounts:
+        owner = fcntl.ioctl(mounts.fileno(), NS_GET_USERNS)
+    if not os.path.samestat(os.fstat(owner), os.stat("/proc/self/ns/user")):
+        namespaces.enter(owner)
+    os.close(owner)
+    if not _shares_namespace(container_pid, "pid"):
+        namespaces.enter(f"/proc/{container_pid}/ns/pid")
+
+
+def join(spec: Spec, container_pid: int) -> None:
+    """In the child: enter a container's other namespaces. Raises OSError."""
+    if not _may_have_namespaces(spec):
+        return
+    for kind in JOINED_BY_CHILD:  # the mounts come last, because they hide the host's /proc
+        if not _shares_namespace(container_pid, kind):
+            namespaces.enter(f"/proc/{container_pid}/ns/{kind}")
+
+
+def open_user_namespace(spec: Spec) -> int | None:
+    """Open the spec's user namespace, which is entered only when its path is out of reach."""
+    return os.open(spec.userns, os.O_RDONLY) if spec.userns else None
+
+
+def _may_have_namespaces(spec: Spec) -> bool:
+    """If not, they must not be looked at: those of another user's process cannot be read."""
+    return spec.mode.has_namespaces or host_secrets.can_mask()
+
+
+def _shares_namespace(pid: int, kind: str) -> bool:
+    return os.path.samefile(f"/proc/{pid}/ns/{kind}", f"/proc/self/ns/{kind}")

@@ -1,0 +1,78 @@
+"""The one list of steps from a fork to a container's program.
+
+A container's first process, an `exec`, a probe and a `RUN` all take it. They differ only in that a
+first process creates the namespaces and the root, which the others join. Under the tracer the steps
+make the same system calls, and the tracer answers them in place of the kernel.
+
+Source: runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
+"""
+
+import os
+import sys
+from collections.abc import Callable
+from typing import NoReturn
+
+from pybernetes.linux import prctl
+
+from ...container_user import with_home, with_resolved_user
+from ...spec import Spec
+from ..descriptors import Streams
+from ..terminal import set_controlling_terminal
+from . import cgroups, confinement, inherited, isolation, program, switch_user
+
+
+def become_program(
+    spec: Spec, *, open_streams: Callable[[], Streams], container_pid: int | None = None
+) -> NoReturn:
+    """Set this process up, and replace it with the spec's program. Raises StartError, OSError.
+
+    `container_pid` is the first process of the container to join; None creates the container.
+    `open_streams` is called inside the container's namespaces.
+    """
+    # 1. Leave the shim. The cgroups come first, so that they account for all that follows.
+    cgroups.join(spec)
+    os.setsid()
+    inherited.reset()
+
+    # 2. Get the container's namespaces and files (`layout.py`), and then its streams.
+    user_namespace = isolation.open_user_namespace(spec)
+    if container_pid is None:
+        isolation.create(spec)
+    else:
+        isolation.join(spec, container_pid)
+    for number, descriptor in enumerate(open_streams()):
+        os.dup2(descriptor, number)
+    if spec.mode.is_traced:
+        from ..traced import tracer  # few hosts need it
+
+        tracer.enter(spec, container_pid or os.getpid())
+    sys.meta_path.clear()  # from here on an import would run the image's code, as root
+    if spec.tty:
+        set_controlling_terminal()
+
+    # 3. Become the container's user, in its working directory.
+    spec = with_home(with_resolved_user(spec))
+    is_nested = switch_user.needs_nested_namespace(spec)
+    # The directory may be open only to root, or only to the user, as on NFS. Both try.
+    is_in_directory = _enter_directory_as_root(spec)
+    confinement.apply_before_user(spec, is_nested=is_nested)
+    switch_user.switch(spec, user_namespace)
+    if not is_in_directory:
+        os.chdir(spec.working_dir or "/")
+    prctl.die_with_parent()  # as right after the fork, because changing the user clears it
+
+    # 4. Give up the remaining privileges, and run the program.
+    confinement.apply_after_user(spec, is_nested=is_nested)
+    program.execute(spec.argv, spec.env)
+
+
+def _enter_directory_as_root(spec: Spec) -> bool:
+    """Try to enter the working directory; return whether that has succeeded."""
+    if not spec.layers:  # the host's private directories stay closed to the container's user
+        return False
+    try:
+        os.chdir(spec.working_dir or "/")
+        os.getcwd()  # fails if a link in /proc has led out of the root
+    except PermissionError:
+        return False
+    return True

@@ -1,0 +1,105 @@
+"""Switches a process to its container's user and groups.
+
+Usually the process just takes those IDs. In two cases it ends in a *nested* user namespace, one
+below the shim's: if the spec names one, and if a rootless container cannot have its IDs for real.
+The nested namespace then only renames the IDs that the process has.
+"""
+
+import os
+import stat
+from collections.abc import Sequence
+from contextlib import suppress
+
+from pybernetes.linux import namespaces, prctl, users
+from pybernetes.linux.users import Ids
+
+from ...spec import Spec
+from ..descriptors import STANDARD_STREAMS
+
+ROOT_IDS = Ids(uid=0, gid=0)
+
+
+def needs_nested_namespace(spec: Spec) -> bool:
+    """Return whether `switch` may enter a user namespace, which grants all capabilities anew."""
+    if not spec.mode.is_rootless:
+        return bool(spec.userns)
+    return not _has_real_ids(spec) or _nearest_ids(spec) != _wanted_ids(spec)
+
+
+def switch(spec: Spec, user_namespace: int | None) -> None:
+    """Take the spec's IDs, and drop all other groups. `user_namespace` is the open `userns`."""
+    if spec.mode.is_rootless:
+        _switch_rootless(spec)
+    elif spec.mode.is_host_root:
+        _switch_as_root(spec, user_namespace)
+    else:
+        _switch_without_namespaces(spec)
+
+
+def _switch_as_root(spec: Spec, user_namespace: int | None) -> None:
+    wanted = _wanted_ids(spec)
+    _give_streams_to(spec.first_user + wanted.uid)
+    if user_namespace is None:
+        _set_ids(spec.uid, spec.gid, spec.groups)
+    else:
+        namespaces.enter(user_namespace)
+        _set_ids(wanted.uid, wanted.gid, spec.groups)
+
+
+def _switch_rootless(spec: Spec) -> None:
+    wanted = _wanted_ids(spec)
+    nearest = _nearest_ids(spec)
+    if _has_real_ids(spec) or nearest == wanted:
+        last_gid = users.last_ids().gid
+        _give_streams_to(nearest.uid)
+        _set_ids(nearest.uid, nearest.gid, [min(group, last_gid) for group in spec.groups])
+    if nearest != wanted:
+        prctl.prctl(prctl.SET_DUMPABLE)  # or the files of the ID maps would belong to root
+        users.enter(wanted.uid, wanted.gid)
+
+
+def _switch_without_namespaces(spec: Spec) -> None:
+    if spec.uid is None and spec.gid is None and not spec.groups:
+        return
+    if spec.uid and os.geteuid() == 0:
+        with suppress(PermissionError):  # without CAP_CHOWN, only /dev/stdout cannot be opened
+            _give_streams_to(spec.uid)
+    _set_ids(spec.uid, spec.gid, spec.groups)
+
+
+def _wanted_ids(spec: Spec) -> Ids:
+    return Ids(uid=spec.uid or 0, gid=spec.gid or 0)
+
+
+def _has_real_ids(spec: Spec) -> bool:
+    """Return whether a rootless container may be any user. Root loses no file by that."""
+    return spec.real_ids or (spec.inside_userns and not spec.uid)
+
+
+def _nearest_ids(spec: Spec) -> Ids:
+    """Return the IDs that a rootless container has in the shim's user namespace."""
+    if not _has_real_ids(spec):
+        return ROOT_IDS
+    wanted = _wanted_ids(spec)
+    last = users.last_ids()
+    return Ids(uid=min(wanted.uid, last.uid), gid=min(wanted.gid, last.gid))
+
+
+def _set_ids(uid: int | None, gid: int | None, groups: Sequence[int]) -> None:
+    """Set the groups if that is allowed, and then the IDs that are given."""
+    if os.geteuid() == 0 and users.may_set_groups():
+        all_groups = set(groups)
+        if gid is not None:
+            all_groups.add(gid)
+        os.setgroups(sorted(all_groups))
+    if gid is not None:
+        os.setresgid(gid, gid, gid)
+    if uid is not None:
+        os.setresuid(uid, uid, uid)
+
+
+def _give_streams_to(uid: int) -> None:
+    """Let a user open the standard streams again, as programs do through /dev/stdout."""
+    for descriptor in STANDARD_STREAMS:
+        if stat.S_ISFIFO(os.fstat(descriptor).st_mode) or os.isatty(descriptor):
+            os.fchown(descriptor, uid, -1)
