@@ -82,15 +82,15 @@ def runtime_default(capabilities: Collection[str]) -> dict[str, Any]:
         if capability not in capabilities
     ]
     for bit in OTHER_PERSONALITIES:
-        rules.append(_deny_rule("personality", bit | PERSONALITY_QUERY, bit))
+        rules.append(deny_if("personality", bit | PERSONALITY_QUERY, bit))
     if "SYS_ADMIN" not in capabilities:
-        rules += [_deny_rule("clone", flag, flag) for flag in NAMESPACES]
+        rules += [deny_if("clone", flag, flag) for flag in NAMESPACES]
         # Seccomp cannot inspect clone3's flags. On ENOSYS, programs fall back to clone.
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS})
     return {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules}
 
 
-def _deny_rule(name: str, mask: int, bits: int) -> dict[str, Any]:
+def deny_if(name: str, mask: int, bits: int) -> dict[str, Any]:
     """Return a rule that denies a syscall if its first argument, masked, equals `bits`."""
     test = {"index": 0, "op": "SCMP_CMP_MASKED_EQ", "value": mask, "valueTwo": bits}
     return {"names": [name], "action": "SCMP_ACT_ERRNO", "args": [test]}

@@ -11,7 +11,8 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any
 
-from pybernetes.engine.client import RUN, shims
+from pybernetes.engine.client import shims
+from pybernetes.engine.shim.protocol import RUN
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig
 from tests.support import interpreter
 from tests.support.runtime_bench import Bench, running

@@ -2,6 +2,7 @@
 
 As a program, `COMMAND...`, it runs the command with Docker's capabilities and seccomp profile.
 `--no-ptrace` before the command also denies ptrace, as Docker did before version 19.03.
+`--only-user-namespaces` denies nothing but those, like a host that has turned them off.
 """
 
 import json
@@ -13,7 +14,7 @@ from base64 import b64decode
 from pathlib import Path
 
 from pybernetes.engine import seccomp
-from pybernetes.linux import prctl
+from pybernetes.linux import namespaces, prctl
 from pybernetes.linux.capabilities import keep_after_exec
 from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
 from pybernetes.services.nodeagent.core.pods.security import Security
@@ -63,6 +64,10 @@ def _main(*command: str) -> None:
     if command[0] == "--no-ptrace":
         rule = {"names": ["ptrace"], "action": "SCMP_ACT_ERRNO"}
         profiles.append({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]})
+        command = command[1:]
+    elif command[0] == "--only-user-namespaces":
+        rule = seccomp.deny_if("unshare", mask=namespaces.USER, bits=namespaces.USER)
+        profiles = [{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}]
         command = command[1:]
     for each in profiles:
         prctl.load_seccomp(b64decode(seccomp.compiled(json.dumps(each), default)))
