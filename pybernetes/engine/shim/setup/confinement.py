@@ -1,7 +1,7 @@
 """Applies a container's AppArmor profile, capabilities, no_new_privs and seccomp filter.
 
 Some of that needs privileges, and some must follow the switch to the container's user, so there are
-two calls. `is_nested` says that the switch enters a user namespace; see `switch_user.py`.
+several calls. `is_nested` says that the switch enters a user namespace; see `switch_user.py`.
 """
 
 import base64
@@ -23,7 +23,7 @@ def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
     """Apply the restrictions that need privileges."""
     if spec.apparmor:
         _request_apparmor_profile(spec.apparmor)
-    if _needs_early_seccomp(spec, is_nested=is_nested):
+    if _seccomp_needs_privileges(spec) and not is_nested:  # or it might refuse the namespace
         _load_seccomp(spec)
     if spec.capabilities is None or is_nested:
         return
@@ -34,13 +34,29 @@ def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
 
 
 def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
-    """Apply the remaining restrictions."""
+    """Keep exactly the container's capabilities, for now also as a user who is not root.
+
+    The exec takes them from such a user, but uses them first: they may allow it to run the program,
+    and under no_new_privs they are the ceiling for the program's file capabilities.
+    """
+    capabilities.keep_now(capabilities.ALL)  # the switch has emptied the effective set
     if spec.capabilities is not None and is_nested:
         capabilities.keep_after_exec(spec.capabilities)
+    if spec.mode.has_namespaces:
+        # With equal capabilities, the container's processes could open this one's descriptors.
+        prctl.prctl(prctl.SET_DUMPABLE, 0)
+    if _seccomp_needs_privileges(spec) and is_nested:
+        _load_seccomp(spec)
+    if spec.capabilities is not None:
+        capabilities.keep_now(spec.capabilities)
+
+
+def apply_last(spec: Spec) -> None:
+    """Apply the restrictions that could hinder the set-up itself."""
     # A plain container may load a filter only with no_new_privs.
     if spec.no_new_privileges or (spec.seccomp and not spec.mode.has_mounts):
         prctl.prctl(prctl.SET_NO_NEW_PRIVS)
-    if not _needs_early_seccomp(spec, is_nested=is_nested):
+    if not _seccomp_needs_privileges(spec):
         _load_seccomp(spec)
 
 
@@ -60,13 +76,13 @@ def _limit_root_without_namespaces(spec: Spec, allowed: Sequence[int]) -> None:
         landlock.forbid_inspecting_others()  # or /proc/PID/root would lead around the masks
 
 
-def _needs_early_seccomp(spec: Spec, *, is_nested: bool) -> bool:
-    """Return whether the filter must be loaded before the switch of the user.
+def _seccomp_needs_privileges(spec: Spec) -> bool:
+    """Return whether the filter must be loaded while CAP_SYS_ADMIN is effective.
 
-    Loading needs either no_new_privs or CAP_SYS_ADMIN. Later is better, because an early filter has
-    to allow the calls of the remaining steps.
+    With no_new_privs, which a tracer always sets, it can be loaded last. That is better, because an
+    early filter has to allow the calls of the remaining steps.
     """
-    return spec.mode.has_namespaces and not (spec.no_new_privileges or is_nested)
+    return spec.mode.has_namespaces and not spec.no_new_privileges
 
 
 def _load_seccomp(spec: Spec) -> None:

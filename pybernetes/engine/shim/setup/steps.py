@@ -63,6 +63,7 @@ def become_program(
 
     # 4. Give up the remaining privileges, and run the program.
     confinement.apply_after_user(spec, is_nested=is_nested)
+    confinement.apply_last(spec)
     program.execute(spec.argv, spec.env)
 
 

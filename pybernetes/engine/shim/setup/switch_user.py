@@ -92,10 +92,12 @@ def _set_ids(uid: int | None, gid: int | None, groups: Sequence[int]) -> None:
         if gid is not None:
             all_groups.add(gid)
         os.setgroups(sorted(all_groups))
+    # These are the calls that runc makes, so a seccomp profile that was recorded there has them.
     if gid is not None:
-        os.setresgid(gid, gid, gid)
+        os.setgid(gid)
     if uid is not None:
-        os.setresuid(uid, uid, uid)
+        prctl.prctl(prctl.SET_KEEPCAPS)  # `confinement` decides which capabilities are kept
+        os.setuid(uid)
 
 
 def _give_streams_to(uid: int) -> None:
