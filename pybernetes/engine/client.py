@@ -29,6 +29,10 @@ SHIM = Path(__file__).with_name("shim") / "main.py"
 ARGV_PADDING = " " * 512
 """Padding in the command line, which each process overwrites with its directory."""
 START_TIMEOUT_S = 20
+SERVER_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG", "LC_ALL", "LC_CTYPE")
+"""All of the caller's environment that the fork server gets: a container may read /proc/1/environ
+of a pause process or a tracer. The locale decides how paths are encoded.
+"""
 
 
 class Engine:
@@ -55,6 +59,7 @@ class Engine:
                 stdin=shim_socket.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=self._stderr,
+                env={name: os.environ[name] for name in SERVER_VARIABLES if name in os.environ},
                 start_new_session=True,
             )
         self._control = own_socket

@@ -24,12 +24,14 @@ from .namespace_probe import probe
 from .namespaced import host_secrets
 from .protocol import LENGTH, OK
 from .run import run
+from .setup import inherited
 
 
 def serve() -> None:
     """Fork a child for each request, until the client closes the control socket."""
     control = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     os.chdir("/")
+    inherited.forget_shell()
     prctl.set_name("pybernetes-shim")
     if not host_secrets.can_mask():  # the forks inherit the cached result
         text = "namespaces are not allowed here: containers can read all files of this user\n"

@@ -1,18 +1,52 @@
-"""Resets the settings that a process inherits, so that those of the user's shell end here."""
+"""Resets the settings that a process inherits, so that those of the user's shell end here.
+
+The priority, the CPU affinity and hard limits stay. With these, a host restricts the whole cluster,
+as it would containerd.
+"""
 
 import os
+import resource
 import signal
+from contextlib import suppress
+
+from pybernetes.linux import keyrings
 
 UMASK = 0o022
 CATCHABLE_SIGNALS = signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}
+LIMIT_KINDS = range(16)
+"""All of Linux's resource limits; Python has no name for RLIMIT_LOCKS."""
+SOFT_LIMITS = {
+    resource.RLIMIT_STACK: 8 << 20,
+    resource.RLIMIT_CORE: 0,
+    resource.RLIMIT_NOFILE: 1 << 16,
+}
+"""Linux's defaults, with more files for servers. Any other soft limit equals its hard limit."""
 
 
-def reset() -> None:
-    """Give this process the umask that every container has."""
+def forget_shell() -> None:
+    """In the fork server: reset what neither it nor a shim changes again."""
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    for kind in LIMIT_KINDS:
+        _reset_soft_limit(kind)
+    with suppress(OSError):  # a sandbox that forbids keyrings forbids them to containers too
+        keyrings.leave_session_keyring()
+
+
+def reset_umask() -> None:
     os.umask(UMASK)
 
 
 def reset_signals() -> None:
-    """Stop ignoring signals. Python itself ignores SIGPIPE, so this comes just before the exec."""
+    """Stop ignoring signals, including SIGPIPE, which Python itself ignores."""
     for number in CATCHABLE_SIGNALS:
         signal.signal(number, signal.SIG_DFL)
+
+
+def _reset_soft_limit(kind: int) -> None:
+    soft, hard = resource.getrlimit(kind)
+    wanted = SOFT_LIMITS.get(kind, hard)
+    if hard != resource.RLIM_INFINITY:
+        wanted = min(wanted, hard)
+    if soft != wanted:
+        with suppress(ValueError):  # gVisor refuses to change the limits that it does not enforce
+            resource.setrlimit(kind, (wanted, hard))

@@ -5,12 +5,10 @@ from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 from ...spec import STANDARD_PATH, StartError
-from . import inherited
 
 
 def execute(argv: Sequence[str], env: Mapping[str, str]) -> NoReturn:
     """Replace this process with a program. Raises StartError."""
-    inherited.reset_signals()
     name = argv[0]
     denial = None
     for path in _candidates(name, env):

@@ -4,6 +4,7 @@ A container's first process, an `exec`, a probe and a `RUN` all take it. They di
 first process creates the namespaces and the root, which the others join. Under the tracer the steps
 make the same system calls, and the tracer answers them in place of the kernel.
 
+The fork server has already reset the limits and the signal mask (`inherited.forget_shell`).
 Source: runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
 """
 
@@ -32,7 +33,7 @@ def become_program(
     # 1. Leave the shim. The cgroups come first, so that they account for all that follows.
     cgroups.join(spec)
     os.setsid()
-    inherited.reset()
+    inherited.reset_umask()
 
     # 2. Get the container's namespaces and files (`layout.py`), and then its streams.
     user_namespace = isolation.open_user_namespace(spec)
@@ -47,6 +48,7 @@ def become_program(
 
         tracer.enter(spec, container_pid or os.getpid())
     sys.meta_path.clear()  # from here on an import would run the image's code, as root
+    inherited.reset_signals()
     if spec.tty:
         set_controlling_terminal()
 
