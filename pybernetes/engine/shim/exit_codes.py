@@ -5,6 +5,8 @@ import os
 NOT_ALLOWED = 126
 NOT_FOUND = 127
 SIGNAL_BASE = 128
+EXEC_FAILED = 255
+"""As in runc, for a program that was found but could not be executed."""
 
 
 def of_status(status: int) -> int:

@@ -1,28 +1,55 @@
-"""Finds a container's program, and executes it."""
+"""Finds a container's program, and executes it.
 
+As with runc, a missing program is an error of the start. One that is there but cannot run, such as
+a script with CRLF or a binary for another processor, starts the container, which logs and exits.
+"""
+
+import errno
 import os
+import stat
+import sys
 from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 from ...spec import STANDARD_PATH, StartError
+from .. import exit_codes
 
 
-def execute(argv: Sequence[str], env: Mapping[str, str]) -> NoReturn:
-    """Replace this process with a program. Raises StartError."""
-    name = argv[0]
-    denial = None
+def find(name: str, env: Mapping[str, str]) -> str:
+    """Return the path of a program that this process may execute. Raises StartError."""
+    cause: OSError = FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
     for path in _candidates(name, env):
         try:
-            os.execve(path, [*argv], env)
+            _require_executable(path)
         except (FileNotFoundError, NotADirectoryError):
             continue
-        except PermissionError as error:
-            denial = error
         except OSError as error:
-            raise StartError(f'exec: "{name}": {error.strerror}') from error
-    if denial is not None:
-        raise StartError(f'exec: "{name}": {denial.strerror}') from denial
-    raise StartError(f'exec: "{name}": No such file or directory')
+            cause = error
+        else:
+            return path
+    raise StartError(f'exec: "{name}": {cause.strerror}') from cause
+
+
+def execute(path: str, argv: Sequence[str], env: Mapping[str, str]) -> NoReturn:
+    """Replace this process with a program, or exit with runc's message."""
+    encoded_env = {_encode(name): _encode(value) for name, value in env.items()}
+    try:
+        os.execve(_encode(path), [_encode(argument) for argument in argv], encoded_env)
+    except OSError as error:
+        cause = str(error.strerror).lower()
+        os.write(sys.stderr.fileno(), _encode(f"exec {path}: {cause}\n"))
+        os._exit(exit_codes.EXEC_FAILED)
+
+
+def _require_executable(path: str) -> None:
+    is_file = stat.S_ISREG(os.stat(_encode(path)).st_mode)
+    if not (is_file and os.access(_encode(path), os.X_OK, effective_ids=True)):
+        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
+
+
+def _encode(text: str) -> bytes:
+    """Encode as UTF-8, whatever the locale of the user's shell."""
+    return text.encode(errors="surrogateescape")
 
 
 def _candidates(name: str, env: Mapping[str, str]) -> list[str]:

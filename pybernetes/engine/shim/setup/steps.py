@@ -65,8 +65,9 @@ def become_program(
 
     # 4. Give up the remaining privileges, and run the program.
     confinement.apply_after_user(spec, is_nested=is_nested)
+    path = program.find(spec.argv[0], spec.env)
     confinement.apply_last(spec)
-    program.execute(spec.argv, spec.env)
+    program.execute(path, spec.argv, spec.env)
 
 
 def _enter_directory_as_root(spec: Spec) -> bool:
