@@ -5,7 +5,6 @@ A running container outlives an upgrade, so `Spec.parse` must read what every re
 
 import json
 from collections.abc import Mapping, Sequence
-from os.path import normpath
 from typing import Any, NamedTuple, Self
 
 STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -194,10 +193,6 @@ class Spec(NamedTuple):
         tree = {**self.labels, **self._asdict(), "mode": self.mode.name}
         del tree["labels"]
         return tree | {"mounts": [mount._asdict() for mount in self.mounts]}
-
-    def mounts_in_order(self) -> list[Mount]:
-        """Return the mounts with parents first, so that none hides another."""
-        return sorted(self.mounts, key=lambda mount: normpath(mount.target).count("/"))
 
 
 class Started(NamedTuple):

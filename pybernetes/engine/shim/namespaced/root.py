@@ -41,16 +41,15 @@ def enter_new_root(spec: Spec) -> None:
         if spec.masked_proc and not spec.privileged:
             kernel_files.mask()
         users.set_owner(spec.first_user)  # new mount points belong to the container's root
-        lay_out(spec, _MountedRoot(spec, volumes, root_parts))
+        lay_out(spec, _MountedRoot(volumes, root_parts))
         users.set_owner(0)
 
 
 class _MountedRoot:
     """The `RootBuilder` of a process that has pivoted."""
 
-    def __init__(self, spec: Spec, volumes: Mapping[Mount, int], root_parts: Sequence[str]) -> None:
+    def __init__(self, volumes: Mapping[Mount, int], root_parts: Sequence[str]) -> None:
         """`root_parts` are writable mounts that count as a part of the root, not as volumes."""
-        self._spec = spec
         self._volumes = volumes
         self._root_parts = root_parts
 
@@ -62,8 +61,7 @@ class _MountedRoot:
 
     def add_image_volume(self, path: str) -> None:
         mount_points.create_directory(path)
-        if self._spec.read_only_root:
-            mounting.mount(path, path, flags=MS.BIND)
+        mounting.mount(path, path, flags=MS.BIND | MS.REC)
 
     def create_directory(self, path: str) -> None:
         mount_points.create_directory(path)

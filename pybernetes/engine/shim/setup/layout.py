@@ -5,12 +5,23 @@ directs a `RootBuilder`: either real mounts (`namespaced/root.py`), or the trace
 them (`traced/mount_points.py`). Source: runc, prepareRootfs; containerd, WithMounts.
 """
 
-from typing import Protocol
+from os.path import normpath
+from typing import NamedTuple, Protocol
 
 from ...spec import Mount, Spec
 
 HOSTS = "/etc/hosts"
 """The one shared file that stays writable under a read-only root, as the kubelet mounts it."""
+
+
+class ImageVolume(NamedTuple):
+    """A directory that the image declares with VOLUME.
+
+    Differs: inside another volume it is a directory of that one, and not a copy of the image's.
+    Data that earlier releases stored there would otherwise be hidden.
+    """
+
+    target: str
 
 
 class RootBuilder(Protocol):
@@ -36,19 +47,29 @@ def lay_out(spec: Spec, root: RootBuilder) -> None:
     """Put a spec's files, mounts and working directory into a root."""
     for path, text in spec.files.items():
         root.write_file(path, text)
-    for mount in bind_mounts(spec):
-        root.mount(mount)
-    for path in spec.volumes:
-        root.add_image_volume(path)
+    image_volumes = [ImageVolume(path) for path in spec.volumes]
+    mounts: list[Mount | ImageVolume] = [*image_volumes, *bind_mounts(spec)]
+    mounts.sort(key=lambda mount: depth_of(mount.target))  # parents first, so that none is hidden
+    for mount in mounts:
+        if isinstance(mount, ImageVolume):
+            root.add_image_volume(mount.target)
+        else:
+            root.mount(mount)
     root.create_directory(spec.working_dir or "/")  # after the mounts, as it may be in a volume
     if spec.read_only_root:
         root.make_read_only()
 
 
 def bind_mounts(spec: Spec) -> list[Mount]:
-    """Return the shared files of /etc and the volumes, each once."""
-    shared_files = [
-        Mount(source, target, read_only=spec.read_only_root and target != HOSTS)
+    """Return the volumes, and the shared files of /etc that no volume replaces."""
+    by_target = {
+        target: Mount(source, target, read_only=spec.read_only_root and target != HOSTS)
         for target, source in spec.etc.items()
-    ]
-    return list(dict.fromkeys([*shared_files, *spec.mounts_in_order()]))
+    }
+    by_target.update({normpath(mount.target): mount for mount in spec.mounts})
+    return list(by_target.values())
+
+
+def depth_of(path: str) -> int:
+    """Return the number of names in an absolute path."""
+    return normpath(path).count("/")

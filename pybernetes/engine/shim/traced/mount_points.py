@@ -10,7 +10,7 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import Ownership
 
 from ...spec import Mount, Spec
-from ..setup.layout import lay_out
+from ..setup.layout import depth_of, lay_out
 from .layers import link_or_copy
 from .root import SHARED_WITH_HOST, Root
 
@@ -70,7 +70,8 @@ class _TracedRoot:
 
         A real mount would keep that file alive, and here a hard link does.
         """
-        index = self._spec.mounts_in_order().index(mount)
+        # The name must be the one that the container's start has used, in any release.
+        index = sorted(self._spec.mounts, key=lambda other: depth_of(other.target)).index(mount)
         pinned = f"{self._spec.scratch}/mount-{index}"
         if os.path.isfile(mount.source) and not os.path.exists(pinned):
             link_or_copy(mount.source, pinned)
