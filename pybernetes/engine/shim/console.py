@@ -340,7 +340,7 @@ def streams(spec: Spec) -> Pipes:
     if spec.stdin:
         stdin_reader, stdin_writer = os.pipe()
     else:
-        stdin_reader = os.open(os.devnull, os.O_RDONLY)
+        stdin_reader = os.open(os.devnull, os.O_RDWR)
         stdin_writer = None
     return Pipes(
         container_ends=(stdin_reader, stdout_writer, stderr_writer),

@@ -28,6 +28,7 @@ from . import exit_codes, leftovers
 from .console import READ_BYTES, Console, listen, streams
 from .descriptors import Streams, receive
 from .log import Log, now
+from .namespaced.devices import mount_console
 from .protocol import OK
 from .setup import cgroups, isolation
 from .setup.steps import become_program
@@ -105,6 +106,8 @@ def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) ->
         if pipes is not None:
             return pipes
         master, peer = make_terminal("/dev/ptmx")
+        if spec.mode.has_namespaces:
+            mount_console(peer)
         socket.send_fds(shim, [TERMINAL], [master])
         return peer, peer, peer
 

@@ -34,6 +34,8 @@ DIRECTORIES = ("/dev/pts", "/dev/mqueue", "/dev/shm")
 CONSOLE = "/dev/console"
 NEVER_THE_HOSTS = frozenset({*STANDARD_DEVICES, *SYMLINKS, *DIRECTORIES, CONSOLE})
 """The entries that are a container's own, even if it is privileged."""
+TUN = "/dev/net/tun"
+"""runc lets every container use this device too, but does not create it."""
 TTY_GID = 5
 """The group `tty` of every distribution."""
 
@@ -51,6 +53,11 @@ def device_flags(spec: Spec) -> int:
     return 0 if spec.privileged else MS.NODEV
 
 
+def is_harmless(path: str) -> bool:
+    """Return whether a path of the host is a device that every container may use."""
+    return path in STANDARD_DEVICES or path == TUN
+
+
 def collect(spec: Spec) -> DevEntries:
     sources = {path: path for path in STANDARD_DEVICES}
     clones = _clone_devices({**sources, **spec.devices}, spec.scratch)
@@ -62,10 +69,12 @@ def collect(spec: Spec) -> DevEntries:
 
 def mount_dev(spec: Spec, entries: DevEntries) -> None:
     mount_points.create_for_kernel("/dev")
-    options = f"mode=755,size=64k,uid={spec.first_user},gid={spec.first_user}"
+    options = f"mode=755,size=64m,uid={spec.first_user},gid={spec.first_user}"
     mount("tmpfs", "/dev", "tmpfs", MS.NOSUID | device_flags(spec), options)
     for path, target in SYMLINKS.items():
         os.symlink(target, path)
+    if os.path.exists("/proc/kcore"):
+        os.symlink("/proc/kcore", "/dev/core")
     for path in DIRECTORIES:
         os.mkdir(path)
     _mount_terminals(spec)
@@ -75,9 +84,14 @@ def mount_dev(spec: Spec, entries: DevEntries) -> None:
         mount("tmpfs", "/dev/shm", "tmpfs", MS.INERT, "mode=1777,size=64m")
     for path, device in entries.host_devices.items():
         os.makedirs(os.path.dirname(path), exist_ok=True)
-        os.mknod(path, device.st_mode, device.st_rdev)
+        _create_node(path, like=device)
     for path, clone in entries.clones.items():
         mount_points.attach(clone, path)
+
+
+def mount_console(terminal: int) -> None:
+    """Make the first process's PTY the console, to which init systems write."""
+    mount_points.attach(copy_mount(f"/proc/self/fd/{terminal}"), CONSOLE)
 
 
 def _mount_terminals(spec: Spec) -> None:
@@ -88,7 +102,7 @@ def _mount_terminals(spec: Spec) -> None:
 
 
 def _clone_devices(sources: Mapping[str, str], scratch: str) -> dict[str, int]:
-    mount("tmpfs", scratch, "tmpfs", MS.NOSUID | MS.NOEXEC, "size=64k")  # the clones keep it alive
+    mount("tmpfs", scratch, "tmpfs", MS.NOSUID, "size=64k")  # the clones keep it alive
     clones = {}
     for number, (target, source) in enumerate(sources.items()):
         clones[target] = _clone_device(source, new_node=f"{scratch}/{number}")

@@ -45,7 +45,7 @@ def mount_cgroups(spec: Spec, host_mounts: Sequence[Mounted]) -> None:
         mount("tmpfs", CGROUPS, "tmpfs", MS.INERT, "mode=755,size=64k")
         for hierarchy in version_1:
             _mount_hierarchy(hierarchy, spec)
-        change(CGROUPS, MS.BIND | MS.REMOUNT | _sys_flags(spec))
+            _link_controllers(hierarchy)
 
 
 def mask() -> None:
@@ -55,7 +55,7 @@ def mask() -> None:
         mount_points.remount_read_only(path)
     for path in filter(os.path.exists, MASKED_PATHS):
         if os.path.isdir(path):
-            mount("tmpfs", path, "tmpfs", MS.INERT | MS.RDONLY, "size=4k")
+            mount("tmpfs", path, "tmpfs", MS.RDONLY, "size=4k")
         else:
             mount("/dev/null", path, flags=MS.BIND)
 
@@ -87,3 +87,11 @@ def _mount_hierarchy(hierarchy: Mounted, spec: Spec) -> None:
         # Rootless, a sandbox may forbid it. Programs then find no limits, as without cgroups.
         if not spec.mode.is_rootless:
             raise
+
+
+def _link_controllers(hierarchy: Mounted) -> None:
+    """Let programs find a hierarchy such as `cpu,cpuacct` by the name of each controller."""
+    name = os.path.basename(hierarchy.path)
+    for controller in name.split(","):
+        if not os.path.lexists(f"{CGROUPS}/{controller}"):
+            os.symlink(name, f"{CGROUPS}/{controller}")

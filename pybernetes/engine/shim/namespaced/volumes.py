@@ -6,7 +6,7 @@ import stat
 from pybernetes.linux.mounting import MS, copy_mount, opened
 
 from ...spec import Mount, Spec, StartError
-from .devices import device_flags
+from .devices import device_flags, is_harmless
 
 AS_ON_THE_HOST = 0
 PROPAGATION = {"": MS.PRIVATE, "HostToContainer": MS.SLAVE, "Bidirectional": AS_ON_THE_HOST}
@@ -26,7 +26,7 @@ def clone_volume(mount: Mount, spec: Spec) -> int:
 
 def _clone(path: str, mount: Mount, spec: Spec) -> int:
     top_flags = MS.RDONLY if mount.read_only else 0
-    recursive_flags = device_flags(spec)
+    recursive_flags = 0 if is_harmless(mount.source) else device_flags(spec)
     if mount.recursive_read_only:
         recursive_flags |= top_flags
     return copy_mount(
