@@ -8,7 +8,7 @@ import ctypes
 import json
 import os
 import struct
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from itertools import product
 from typing import Any, Final
 
@@ -48,52 +48,6 @@ x32's.
 """
 LOAD, IF_EQUAL, IF_GREATER, IF_AT_LEAST, RETURN = 0x20, 0x15, 0x25, 0x35, 0x06
 NUMBER_OFFSET, ARCHITECTURE_OFFSET = 0, 4
-
-DENIED = {
-    "": "add_key keyctl request_key io_uring_enter io_uring_register io_uring_setup userfaultfd"
-    " create_module get_kernel_syms query_module nfsservctl sysfs _sysctl uselib ustat vm86"
-    " vm86old",
-    "SYS_ADMIN": "bpf fanotify_init fsconfig fsmount fsopen fspick lookup_dcookie mount"
-    " mount_setattr move_mount open_tree perf_event_open pivot_root quotactl quotactl_fd setns"
-    " swapoff swapon umount umount2 unshare",
-    "SYS_PACCT": "acct",
-    "SYS_TIME": "clock_adjtime clock_adjtime64 clock_settime clock_settime64 settimeofday stime",
-    "SYS_MODULE": "delete_module finit_module init_module",
-    "SYS_NICE": "get_mempolicy mbind move_pages set_mempolicy set_mempolicy_home_node",
-    "SYS_RAWIO": "ioperm iopl",
-    "SYS_PTRACE": "kcmp pidfd_getfd process_madvise process_vm_readv process_vm_writev",
-    "SYS_BOOT": "kexec_file_load kexec_load reboot",
-    "DAC_READ_SEARCH": "open_by_handle_at",
-}
-"""Syscalls that RuntimeDefault denies without a capability; those under `""` always."""
-NAMESPACES = [1 << bit for bit in (17, 25, 26, 27, 28, 29, 30)]
-"""The clone flags that create a namespace."""
-PERSONALITY_QUERY = 1 << 31
-"""Set in the argument -1, which queries the personality, and in no real personality."""
-OTHER_PERSONALITIES = [1 << bit for bit in range(31) if bit not in (3, 17)]
-"""The bits of personalities other than Linux and 32-bit Linux."""
-
-
-def runtime_default(capabilities: Collection[str]) -> dict[str, Any]:
-    """Return the RuntimeDefault profile for a container's capabilities."""
-    rules: list[dict[str, Any]] = [
-        {"names": names.split(), "action": "SCMP_ACT_ERRNO"}
-        for capability, names in DENIED.items()
-        if capability not in capabilities
-    ]
-    for bit in OTHER_PERSONALITIES:
-        rules.append(deny_if("personality", bit | PERSONALITY_QUERY, bit))
-    if "SYS_ADMIN" not in capabilities:
-        rules += [deny_if("clone", flag, flag) for flag in NAMESPACES]
-        # Seccomp cannot inspect clone3's flags. On ENOSYS, programs fall back to clone.
-        rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS})
-    return {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules}
-
-
-def deny_if(name: str, mask: int, bits: int) -> dict[str, Any]:
-    """Return a rule that denies a syscall if its first argument, masked, equals `bits`."""
-    test = {"index": 0, "op": "SCMP_CMP_MASKED_EQ", "value": mask, "valueTwo": bits}
-    return {"names": [name], "action": "SCMP_ACT_ERRNO", "args": [test]}
 
 
 @memoized

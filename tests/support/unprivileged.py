@@ -2,7 +2,7 @@
 
 As a program, `COMMAND...`, it runs the command with Docker's capabilities and seccomp profile.
 `--no-ptrace` before the command also denies ptrace, as Docker did before version 19.03.
-`--only-user-namespaces` denies nothing but those, like a host that has turned them off.
+`--only-user-namespaces` denies no call but their creation, like a host that has turned them off.
 """
 
 import json
@@ -13,7 +13,7 @@ import sys
 from base64 import b64decode
 from pathlib import Path
 
-from pybernetes.engine import seccomp
+from pybernetes.engine import seccomp, seccomp_default
 from pybernetes.linux import namespaces, prctl
 from pybernetes.linux.capabilities import keep_after_exec
 from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
@@ -60,13 +60,13 @@ def in_docker(*command: str | Path, options: tuple[str, ...], timeout_s: float) 
 
 def _main(*command: str) -> None:
     default = capabilities(Security())
-    profiles = [seccomp.runtime_default(default)]
+    profiles = [seccomp_default.runtime_default(default)]
     if command[0] == "--no-ptrace":
         rule = {"names": ["ptrace"], "action": "SCMP_ACT_ERRNO"}
         profiles.append({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]})
         command = command[1:]
     elif command[0] == "--only-user-namespaces":
-        rule = seccomp.deny_if("unshare", mask=namespaces.USER, bits=namespaces.USER)
+        rule = seccomp_default.deny_if("unshare", mask=namespaces.USER, bits=namespaces.USER)
         profiles = [{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}]
         command = command[1:]
     for each in profiles:

@@ -5,7 +5,8 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any, Final
 
-from pybernetes.engine.seccomp import compiled, runtime_default
+from pybernetes.engine.seccomp import compiled
+from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import Spec
 
 from ...config import Config
