@@ -27,7 +27,7 @@ def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
     gid = _find_gid(group_name, image_groups) if group_name else user.gid
     groups = set(spec.groups)
     if user.name and not spec.strict_groups:
-        groups.update(group.gid for group in image_groups if user.name in group.members)
+        groups.update(group.gid for group in image_groups if _is_member(user, group))
     return spec._replace(
         uid=user.uid,
         gid=gid if spec.gid is None else spec.gid,
@@ -37,7 +37,7 @@ def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
 
 def with_home(spec: Spec) -> Spec:
     """Inside a container, return a resolved spec with HOME, by default its user's directory."""
-    if not spec.layers or "HOME" in spec.env:
+    if not spec.layers or spec.env.get("HOME"):
         return spec
     user = _find_user(str(spec.uid), read_passwd(PASSWD))
     return spec._replace(env={**spec.env, "HOME": user.home or "/"})
@@ -52,6 +52,11 @@ def _find_user(name: str, users: Sequence[PasswdEntry]) -> PasswdEntry:
         if user.name == name:
             return user
     raise StartError(f"unable to find user {name}: no matching entries in passwd file")
+
+
+def _is_member(user: PasswdEntry, group: GroupEntry) -> bool:
+    """As in containerd, the group with the user's own name counts only as its primary group."""
+    return user.name in group.members and group.name != user.name
 
 
 def _find_gid(name: str, groups: Sequence[GroupEntry]) -> int:

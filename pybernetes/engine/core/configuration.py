@@ -46,7 +46,9 @@ def arguments(image: Configuration, command: Sequence[str], args: Sequence[str])
     """Return a container's argv; `command` replaces both ENTRYPOINT and CMD."""
     if command:
         return [*command, *args]
-    return [*image.entrypoint, *(args or image.command)]
+    # ENTRYPOINT [""] is how a Dockerfile removes that of its base image.
+    entrypoint = () if image.entrypoint == ("",) else image.entrypoint
+    return [*entrypoint, *(args or image.command)]
 
 
 def anonymous_volumes(image: Configuration, mounted: Sequence[str]) -> list[str]:
