@@ -1,5 +1,6 @@
 """Puts a process into its container's cgroups, and sets its OOM score."""
 
+import os
 from contextlib import suppress
 
 from ...spec import Spec
@@ -8,11 +9,18 @@ THIS_PROCESS = "0"
 """The PID with which a process names itself in `cgroup.procs`."""
 
 
-def join(spec: Spec) -> None:
+def join(spec: Spec, container_pid: int | None) -> None:
     """Join the container's cgroups, and take its OOM score. Raises OSError."""
     for procs_file in spec.cgroups:
-        with open(procs_file, "w") as file:
-            file.write(THIS_PROCESS)
+        try:
+            _add_this_process(procs_file)
+        except OSError:
+            # On cgroup v2, a cgroup that gives controllers to its children takes no process.
+            # systemd and dockerd do that to theirs. As in runc, a command then joins PID 1.
+            nested = _find_below(procs_file, container_pid) if container_pid else None
+            if nested is None:
+                raise
+            _add_this_process(nested)
     if spec.oom_score is not None:
         set_oom_score(spec.oom_score)
 
@@ -21,3 +29,19 @@ def set_oom_score(score: int) -> None:
     """Set oom_score_adj. Without CAP_SYS_RESOURCE it cannot be lowered, and stays as it is."""
     with suppress(PermissionError), open("/proc/self/oom_score_adj", "w") as file:
         file.write(str(score))
+
+
+def _add_this_process(procs_file: str) -> None:
+    with open(procs_file, "w") as file:
+        file.write(THIS_PROCESS)
+
+
+def _find_below(procs_file: str, pid: int) -> str | None:
+    """Return the `cgroup.procs` of the descendant cgroup that has a process."""
+    for parent, children, _files in os.walk(os.path.dirname(procs_file)):
+        for child in children:
+            candidate = f"{parent}/{child}/cgroup.procs"
+            with suppress(FileNotFoundError), open(candidate) as file:  # it may just be removed
+                if str(pid) in file.read().split():
+                    return candidate
+    return None

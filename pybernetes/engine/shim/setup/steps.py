@@ -31,7 +31,7 @@ def become_program(
     `open_streams` is called inside the container's namespaces.
     """
     # 1. Leave the shim. The cgroups come first, so that they account for all that follows.
-    cgroups.join(spec)
+    cgroups.join(spec, container_pid)
     os.setsid()
     inherited.reset_umask()
 
