@@ -41,6 +41,8 @@ CLOSE_TIMEOUT_S: Final = 0.1
 BODY_BYTES_MAX: Final = 10 << 10
 """A short body is read so that the server can finish sending; a long one is abandoned."""
 DEFAULT_HEADERS: Final = {"Accept": "*/*"}
+UNSET_IF_EMPTY: Final = ("Accept", "Host", "User-Agent")
+"""An empty value removes these headers, as in the kubelet. Host then comes from the URL."""
 URL_SAFE_CHARS: Final = "/%?&=:@!$'()*+,;~[]"
 """Characters that are not escaped in a URL's path and query."""
 
@@ -77,6 +79,9 @@ async def get(
     """Send the request, following redirects to the same host. Raises ProbeError."""
     first = url = url_of(action, ip, port)
     headers = {"User-Agent": agent} | headers_of(action, url)
+    for name in UNSET_IF_EMPTY:
+        if headers.get(name) == "":
+            del headers[name]
     try:
         for _ in range(REDIRECTS_MAX):
             response = await _request(socket_for, url, headers)

@@ -66,6 +66,14 @@ async def test_http_status_determines_the_probe_result(status: int, output: str)
         assert await probe({"httpGet": {"port": port, "path": "/"}}) == (status < 400, output)
 
 
+async def test_empty_values_remove_the_default_headers() -> None:
+    headers = [{"name": name, "value": ""} for name in ("accept", "User-Agent", "Host", "X-A")]
+    async with serving(b"HTTP/1.0 200 OK\r\n\r\n") as (port, requests):
+        assert await probe({"httpGet": {"port": port, "httpHeaders": headers}}) == (True, "")
+    sent_headers = requests[0].strip().split("\r\n")[1:]
+    assert sent_headers == [f"Host: 127.0.0.1:{port}", "X-A: ", "Connection: close"]
+
+
 async def test_request_matches_the_kubelets_plus_the_probes_headers() -> None:
     async with serving(b"HTTP/1.0 200 OK\r\n\r\nbody") as (port, requests):
         headers = [{"name": "host", "value": "web"}, {"name": "X-A", "value": "1"}]
