@@ -209,6 +209,8 @@ class Call:
 
     async def _relay_body(self, answer: Response) -> None:
         head = answer.head
+        if self.request.subresource == "log":
+            self._reply.allow_pauses()
         self._reply.start(head.status, end_to_end(head.fields), head.size)
         async with aclosing(answer.exchange.body()) as chunks:
             async for chunk in chunks:

@@ -16,6 +16,7 @@ from pybernetes.logs import get_logger
 from ..anonymous import AnonymousConnections
 from ..closed import CLOSED
 from ..peer import Peer
+from ..tcp import enable_keepalive, has_unsent_data
 from .http1_reply import Http1Duplex, Http1Reply
 from .limits import HttpLimits
 from .parser import RequestParser
@@ -25,6 +26,8 @@ from .request import NO_BODY, Body, Request
 log = get_logger("http")
 
 NEVER: Final = float("inf")
+SENT_POLL_S: Final = 0.1
+"""The event loop has no event for an empty send queue, so the queue is polled."""
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
@@ -73,6 +76,7 @@ class Http1Connection(asyncio.Protocol):
         self._is_in_head = False
         self._is_lingering = False
         self._is_reading = True
+        self._allows_pauses = False
         self._writable = asyncio.Event()
         self._writable.set()
         self._read_deadline = self._write_deadline = NEVER
@@ -115,7 +119,8 @@ class Http1Connection(asyncio.Protocol):
         """Block writers and start the stall timeout."""
         self.is_writable = False
         self._writable.clear()
-        self._write_deadline = self._loop.time() + self._limits.stall_s
+        stall_s = self._limits.pause_s if self._allows_pauses else self._limits.stall_s
+        self._write_deadline = self._loop.time() + stall_s
 
     def resume_writing(self) -> None:
         """Unblock writers."""
@@ -164,6 +169,9 @@ class Http1Connection(asyncio.Protocol):
                     self.throttle()
                 reply = Http1Reply(self, request)
                 await self._handle(request, reply)
+                if self._allows_pauses:
+                    await self._wait_until_sent()
+                    self._allows_pauses = False
                 if not reply.keeps_alive or self.is_lost:
                     break
                 if request.body is not NO_BODY:
@@ -201,6 +209,21 @@ class Http1Connection(asyncio.Protocol):
         except Exception:
             log.exception("request failed", method=request.method, path=request.path)
             reply.refuse(HttpError(500, "internal error"))
+
+    async def _wait_until_sent(self) -> None:
+        """Keep the connection open until a pausing client has made room for the whole response.
+
+        Closing would lose the rest: the TLS shutdown times out, and any input causes a reset.
+        """
+        if self.duplex is not None:
+            self.duplex.discard_input()  # the client may finish a write before it reads
+        deadline = self._loop.time() + self._limits.pause_s
+        while not self.is_lost and has_unsent_data(self.transport):
+            if self._loop.time() >= deadline:
+                log.info("client is not reading", peer=self.peer.address)
+                self.abort()
+                return
+            await asyncio.sleep(SENT_POLL_S)
 
     async def _linger(self) -> None:
         """Keep reading so that a peer that is still sending gets the last response before the
@@ -263,8 +286,15 @@ class Http1Connection(asyncio.Protocol):
         if self.is_lost:
             raise Disconnected("the client disconnected")
 
+    def allow_pauses(self) -> None:
+        """Wait longer for the client to read this response. TCP still detects a dead client."""
+        self._allows_pauses = True
+        if not self.is_lost:
+            enable_keepalive(self.transport)
+
     def upgraded(self) -> Http1Duplex:
         """Switch to a raw byte stream after an upgrade."""
+        self.allow_pauses()
         self.duplex = Http1Duplex(self, self._parser.take_held())
         self.throttle()
         return self.duplex

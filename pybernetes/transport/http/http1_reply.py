@@ -35,6 +35,7 @@ class _Connection(Protocol):
     def owner(self) -> _Server: ...
     async def writable(self) -> None: ...
     def throttle(self) -> None: ...
+    def allow_pauses(self) -> None: ...
     def upgraded(self) -> "Http1Duplex": ...
     def abort(self) -> None: ...
 
@@ -156,6 +157,9 @@ class Http1Reply:
         self._connection.transport.write(head)
         return self._connection.upgraded()
 
+    def allow_pauses(self) -> None:
+        self._connection.allow_pauses()
+
     def keep_handler(self) -> None:
         self._connection.keeps_handler = True
         # At EOF, uvloop drops the TLS records that it has read ahead while reading was paused.
@@ -239,8 +243,17 @@ class Http1Duplex:
         self._connection.transport.write(data)
         await self._connection.writable()
 
+    def discard_input(self) -> None:
+        """Drop the unread input, and all that arrives later."""
+        self.feed(b"")
+        self._chunks.clear()
+        self.unread_bytes = 0
+        self._connection.throttle()
+
     def feed(self, data: bytes) -> None:
         """Buffer received bytes; b"" means EOF."""
+        if self._is_ended:
+            return
         if data:
             self._chunks.append(data)
             self.unread_bytes += len(data)

@@ -53,6 +53,7 @@ class Http2Exchange:
         self._loop = asyncio.get_running_loop()
         self._is_head = stream.method == b"HEAD"
         stream.reset_delay_s = RESET_DELAY_S
+        self._stall_s = owner.limits.stall_s
         self._is_lost = False
         self._is_reading_body = False
         self._unconsumed = 0
@@ -217,6 +218,9 @@ class Http2Exchange:
         """Raise HttpError: HTTP/2 has no upgrade mechanism."""
         raise HttpError(400, "HTTP/2 does not support upgrades")
 
+    def allow_pauses(self) -> None:
+        self._stall_s = self._owner.limits.pause_s
+
     def keep_handler(self) -> None:
         """Do nothing: there are no upgrades."""
 
@@ -250,7 +254,7 @@ class Http2Exchange:
         """Wait until the stream's send queue has drained. Raises Disconnected."""
         self._writable = asyncio.Event()
         try:
-            async with asyncio.timeout(self._owner.limits.stall_s):
+            async with asyncio.timeout(self._stall_s):
                 while not (self._stream.is_writable or self._is_lost):
                     self._writable.clear()
                     await self._writable.wait()

@@ -36,6 +36,8 @@ class HttpLimits:
     """The idle timeout between requests."""
     stall_s: float = 120.0
     """How long a peer may go without reading a pending response."""
+    pause_s: float = 4 * 3600.0
+    """Replaces `stall_s` for logs and upgraded connections; the kubelet's idle timeout."""
     linger_s: float = 5.0
     """How long a rejected request is still read, so that the peer can read the error response."""
     anonymous_max: int = ANONYMOUS_MAX

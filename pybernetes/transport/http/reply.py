@@ -85,6 +85,13 @@ class Reply(Protocol):
         """Switch to the requested protocol. Raises HttpError if no upgrade was requested."""
         ...
 
+    def allow_pauses(self) -> None:
+        """Let the client stop reading for `HttpLimits.pause_s`, as a pager or a debugger does.
+
+        Call this before the first write. `upgrade` implies it.
+        """
+        ...
+
     def keep_handler(self) -> None:
         """Do not cancel the handler when an upgraded client disconnects: it reads up to EOF."""
         ...

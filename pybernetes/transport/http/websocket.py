@@ -1,4 +1,8 @@
-"""Websockets (RFC 6455) over an upgraded connection; wsproto handles the framing."""
+"""Websockets (RFC 6455) over an upgraded connection; wsproto handles the framing.
+
+As in Kubernetes, the server sends no pings: a blocking client responds to them only while it reads.
+The connection's TCP keepalive detects a dead peer.
+"""
 
 import asyncio
 import base64
@@ -30,9 +34,6 @@ VERSION: Final = "13"
 
 NORMAL, GOING_AWAY, PROTOCOL_ERROR, TOO_BIG = 1000, 1001, 1002, 1009
 
-PING_S: Final = 30.0
-"""An idle websocket is pinged after this long, and closed if it stays silent as long again."""
-
 CLOSE_S: Final = 5.0
 """Timeout for the closing handshake."""
 
@@ -45,7 +46,6 @@ def accept(
     protocols: Sequence[str] = (),
     *,
     message_bytes_max: int = MESSAGE_BYTES_MAX,
-    ping_s: float = PING_S,
 ) -> "WebSocket":
     """Upgrade to a websocket; `protocols` are the supported subprotocols, best first.
 
@@ -67,26 +67,22 @@ def accept(
     headers = [("Sec-WebSocket-Accept", digest)]
     if protocol:
         headers.append(("Sec-WebSocket-Protocol", protocol))
-    return WebSocket(reply.upgrade(headers), protocol, message_bytes_max, ping_s)
+    return WebSocket(reply.upgrade(headers), protocol, message_bytes_max)
 
 
 class WebSocket:
     """The server side of a websocket. One task may receive, and any task may send."""
 
-    def __init__(
-        self, duplex: Duplex, protocol: str, message_bytes_max: int, ping_s: float
-    ) -> None:
+    def __init__(self, duplex: Duplex, protocol: str, message_bytes_max: int) -> None:
         self.protocol = protocol
         """The negotiated subprotocol, or ""."""
         self.close_code: int | None = None
         """The code in the peer's close frame."""
         self._duplex = duplex
         self._message_bytes_max = message_bytes_max
-        self._ping_s = ping_s
         self._engine = Connection(ConnectionType.SERVER)
         self._events: deque[Event] = deque()
         self._fragments = bytearray()
-        self._is_ping_pending = False
         self._is_closed = False
 
     async def receive(self) -> bytes | str | None:
@@ -143,18 +139,7 @@ class WebSocket:
         self._events.extend(self._engine.events())
 
     async def _read(self) -> None:
-        """Read more bytes; send a ping if the connection is idle."""
-        try:
-            async with asyncio.timeout(self._ping_s):
-                data = await self._duplex.read()
-        except TimeoutError:
-            if self._is_ping_pending:
-                self._is_closed = True
-                return
-            self._is_ping_pending = True
-            await self._send_control(Ping())
-            return
-        self._is_ping_pending = False
+        data = await self._duplex.read()
         if data:
             self._feed(data)
         else:
@@ -182,7 +167,7 @@ class WebSocket:
             await self._send_control(event.response())
         return None
 
-    async def _send_control(self, event: Ping | Pong | CloseConnection) -> None:
+    async def _send_control(self, event: Pong | CloseConnection) -> None:
         """Send a control frame, ignoring a closed connection."""
         with suppress(LocalProtocolError, Disconnected):  # received messages can still be read
             await self._duplex.write(self._engine.send(event))

@@ -159,6 +159,7 @@ class HttpServer:
             case Response():
                 await _send_response(request, reply, response, extra_headers)
             case Stream():
+                reply.allow_pauses()
                 await _send_stream(reply, response, extra_headers)
             case Events():
                 headers = (*response.headers, *extra_headers)

@@ -58,6 +58,7 @@ class Streams:
         except ApiError as error:
             raise RequestError(400, error.message) from None
         async with aclosing(chunks):
+            reply.allow_pauses()
             reply.start(200, [("Content-Type", TEXT_TYPE)])
             async for chunk in chunks:
                 await reply.write(chunk)

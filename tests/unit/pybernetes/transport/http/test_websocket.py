@@ -14,7 +14,7 @@ KEY = base64.b64encode(b"0123456789abcdef")
 
 
 async def _echo(request: Any, reply: Any) -> None:
-    socket = websocket.accept(request, reply, ("v5", "v4"), message_bytes_max=1 << 20, ping_s=0.1)
+    socket = websocket.accept(request, reply, ("v5", "v4"), message_bytes_max=1 << 20)
     while (message := await socket.receive()) is not None:
         if message == b"enough":
             await socket.close(4001, "enough")
@@ -96,21 +96,11 @@ async def test_a_broken_frame_is_a_protocol_error(serve: Any) -> None:
         assert (message.type, message.data) == (WSMsgType.CLOSE, websocket.PROTOCOL_ERROR)
 
 
-async def test_idle_peer_that_responds_to_pings_stays_connected(serve: Any) -> None:
-    async with connected_websocket(serve) as socket:
-        response = asyncio.ensure_future(socket.receive_bytes())
-        await asyncio.wait({response}, timeout=0.5)
-        assert not response.done()
-        await socket.send_bytes(b"still here")
-        assert await response == b"still here"
-
-
-async def test_peer_that_ignores_pings_is_disconnected(serve: Any) -> None:
+async def test_clients_ping_gets_a_pong(serve: Any) -> None:
     async with connected_websocket(serve, autoping=False) as socket:
-        kinds = []
-        async for message in socket:
-            kinds.append(message.type)
-        assert kinds == [WSMsgType.PING]
+        await socket.ping(b"hello")
+        message = await socket.receive()
+        assert (message.type, message.data) == (WSMsgType.PONG, b"hello")
 
 
 @pytest.mark.parametrize(
