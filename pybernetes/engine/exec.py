@@ -68,11 +68,12 @@ class ProcessExec:
 
     async def write(self, data: bytes) -> None:
         """Write to standard input; the data is dropped if the command has exited."""
+        unwritten = memoryview(data)  # slicing bytes would copy the rest after each write
         with suppress(BrokenPipeError):
-            while data and self._stdin is not None and not self._stdin.closed:
+            while unwritten and self._stdin is not None and not self._stdin.closed:
                 try:
-                    written_bytes = os.write(self._stdin.fileno(), data)
-                    data = data[written_bytes:]
+                    written_bytes = os.write(self._stdin.fileno(), unwritten)
+                    unwritten = unwritten[written_bytes:]
                 except BlockingIOError:
                     await self._wait_until_ready([self._stdin], to_write=True)
 

@@ -35,6 +35,11 @@ PAYLOAD_BYTES_MAX = 32 << 10
 messages above 64 KiB.
 """
 
+MESSAGE_BYTES_MAX = 32 << 20
+"""The limit of a client's message, channel number included, as in Kubernetes. The official Python
+and JavaScript clients send each write as one message, even a whole archive.
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class Framing:

@@ -1,6 +1,7 @@
 """The client side of exec and attach, and its WebSocket implementation."""
 
 from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from typing import Protocol
 
 from pybernetes.formats import channels
@@ -9,6 +10,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.transport.http.opening import Socket
+
+from .sockets import channel_input
 
 PROTOCOL_HEADER = "X-Stream-Protocol-Version"
 """The header in which client and server negotiate the SPDY subprotocol."""
@@ -27,7 +30,7 @@ class Console(Protocol):
     """The client side of an exec or attach session, independent of the transport."""
 
     def inputs(self) -> AsyncGenerator[Input, None]:
-        """Yield the client's input until it disconnects."""
+        """Yield the client's input until it disconnects. Raises MessageTooBig."""
         ...
 
     async def send(self, channel: int, data: bytes) -> None:
@@ -48,15 +51,12 @@ class WebSocketConsole:
         self._framing = channels.framing(socket.protocol)
 
     async def inputs(self) -> AsyncGenerator[Input, None]:
-        while (message := await self._socket.receive()) is not None:
-            decoded = self._framing.decode(message)
-            if decoded is None:
-                continue
-            channel, data = decoded
-            if channel in (STDIN, RESIZE) and data:
-                yield Input(channel, data)
-            elif channel == CLOSE and data[:1] == bytes((STDIN,)):
-                yield Input(CLOSE)
+        async with aclosing(channel_input(self._socket, self._framing)) as chunks:
+            async for channel, data in chunks:
+                if channel in (STDIN, RESIZE):
+                    yield Input(channel, data)
+                elif channel == CLOSE and data[0] == STDIN:
+                    yield Input(CLOSE)
 
     async def send_initial_message(self) -> None:
         """Send an empty message on the first channel that the client listens to."""

@@ -14,7 +14,7 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening
-from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.http.reply import Disconnected, MessageTooBig
 
 from .agent_errors import translated
 from .console import Console, WebSocketConsole
@@ -53,7 +53,10 @@ class Session:
         """Upgrade the client's connection and relay both ways."""
         opening.reply.keep_handler()
         if opening.upgrade == "websocket":
-            console = WebSocketConsole(opening.websocket(channels.WEBSOCKET_PROTOCOLS), self._start)
+            socket = opening.websocket(
+                channels.WEBSOCKET_PROTOCOLS, message_bytes_max=channels.MESSAGE_BYTES_MAX
+            )
+            console = WebSocketConsole(socket, self._start)
             with suppress(Disconnected):
                 await console.send_initial_message()
             await self._relay(call, console)
@@ -74,9 +77,13 @@ class Session:
                 inputs.cancel()
         except ExceptionGroup as group:
             error = _primary_error(group)
-            if not isinstance(error, grpc.aio.AioRpcError):
+            if isinstance(error, MessageTooBig):  # the official clients ignore the close code
+                status = channels.exit_status(self._start.command, code=1, error=str(error))
+            elif isinstance(error, grpc.aio.AioRpcError):
+                status = translated(error).to_status()
+            else:
                 raise error from None
-            await console.finish(translated(error).to_status())
+            await console.finish(status)
 
     async def _relay_input(self, call: Any, console: Console) -> None:
         """Forward all of the client's input, then ask the agent to end the call."""

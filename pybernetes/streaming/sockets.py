@@ -1,4 +1,4 @@
-"""Websocket subprotocols and bearer tokens as browsers send them, and send-only websockets.
+"""Websocket subprotocols, browsers' bearer tokens, channel input, and send-only websockets.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/request/websocket/protocol.go.
 """
@@ -6,15 +6,17 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/request/webso
 import asyncio
 import base64
 import binascii
-from collections.abc import Coroutine
+from collections.abc import AsyncGenerator, Coroutine
 from typing import Any, Final, Protocol
 
-from pybernetes.formats.channels import BEARER
+from pybernetes.formats.channels import BEARER, Framing
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Socket
 
 PROTOCOLS: Final = "sec-websocket-protocol"
+INPUT_CHUNK_BYTES: Final = 256 << 10
+"""A larger message is passed on in chunks, so that no later buffer holds all of it."""
 
 
 class Request(Protocol):
@@ -51,6 +53,21 @@ def bearer(request: Request) -> str:
 def protocols(request: Request) -> list[str]:
     """Return the subprotocols that the client offers, in its order, without the token."""
     return [each for each in _offered(request) if not each.startswith(BEARER)]
+
+
+async def channel_input(
+    socket: Socket, framing: Framing
+) -> AsyncGenerator[tuple[int, bytes], None]:
+    """Yield a channel and a non-empty chunk, until the client disconnects. Raises MessageTooBig."""
+    while (message := await socket.receive()) is not None:
+        decoded = framing.decode(message)
+        del message  # a large message must not stay in memory twice, or until the next one
+        if decoded is None:
+            continue
+        channel, data = decoded
+        for start in range(0, len(data), INPUT_CHUNK_BYTES):
+            yield channel, data[start : start + INPUT_CHUNK_BYTES]
+        del decoded, data
 
 
 async def run_send_only(socket: Socket, sender: Coroutine[Any, Any, None]) -> None:

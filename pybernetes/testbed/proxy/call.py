@@ -20,7 +20,7 @@ from pybernetes.transport import pipes
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import Query
-from pybernetes.transport.http.reply import Reply
+from pybernetes.transport.http.reply import MessageTooBig, Reply
 
 from ..core.faults import Faults, SetFault, status_of
 from ..core.requests import RequestLog
@@ -229,16 +229,15 @@ class Call:
             await relay.run(self._initial_events, chunks, self._reply.write)
             self._reply.end()
             return
-        opening = HttpOpening(
-            self._asked, self._reply, is_secure=True, message_bytes_max=BODY_BYTES_MAX
-        )
+        opening = HttpOpening(self._asked, self._reply, is_secure=True)
         offered = self._asked.header("sec-websocket-protocol").replace(",", " ").split()
         socket = opening.websocket(offered)
 
         async def send(event: bytes) -> None:
             await socket.send(event[wire.FRAME_HEAD_BYTES :] if is_protobuf else event.decode())
 
-        await sockets.run_send_only(socket, relay.run(self._initial_events, chunks, send))
+        with suppress(MessageTooBig):  # the close frame reports it
+            await sockets.run_send_only(socket, relay.run(self._initial_events, chunks, send))
         await opening.close()
 
     async def _relay_upgraded(self, answer: Response) -> None:

@@ -1,13 +1,16 @@
 """A request that can be upgraded to a WebSocket or to a raw byte stream."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from .reply import Duplex, Reply
 from .request import Request
 
 if TYPE_CHECKING:
     from .websocket import WebSocket
+
+MESSAGE_BYTES_MAX: Final = 3 << 20
+"""The default limit of a websocket message from the client; the same as for a request body."""
 
 
 class Socket(Protocol):
@@ -19,7 +22,7 @@ class Socket(Protocol):
         ...
 
     async def receive(self) -> bytes | None:
-        """Return the next message, or None when the client has disconnected."""
+        """Return the next message, or None after a disconnect. Raises MessageTooBig."""
         ...
 
     async def send(self, message: bytes | str) -> None:
@@ -40,7 +43,9 @@ class Opening(Protocol):
         """Return the requested upgrade protocol in lower case, or "" if there is none."""
         ...
 
-    def websocket(self, protocols: Sequence[str]) -> Socket:
+    def websocket(
+        self, protocols: Sequence[str], *, message_bytes_max: int = MESSAGE_BYTES_MAX
+    ) -> Socket:
         """Upgrade to a websocket; `protocols` are the supported subprotocols, best first."""
         ...
 
@@ -49,48 +54,29 @@ class Opening(Protocol):
         ...
 
 
-class _Socket:
-    """A websocket whose messages are all bytes."""
-
-    def __init__(self, inner: "WebSocket") -> None:
-        self._inner = inner
-
-    @property
-    def protocol(self) -> str:
-        return self._inner.protocol
-
-    async def receive(self) -> bytes | None:
-        message = await self._inner.receive()
-        return message.encode() if isinstance(message, str) else message
-
-    async def send(self, message: bytes | str) -> None:
-        await self._inner.send(message)
-
-
 class HttpOpening:
     """An `Opening` for an HTTP request. Its creator must close it."""
 
-    def __init__(
-        self, request: Request, reply: Reply, *, is_secure: bool, message_bytes_max: int
-    ) -> None:
+    def __init__(self, request: Request, reply: Reply, *, is_secure: bool) -> None:
         self.request = request
         self.reply = reply
         self.is_secure = is_secure
-        self._message_bytes_max = message_bytes_max
         self._socket: WebSocket | None = None
 
     @property
     def upgrade(self) -> str:
         return self.request.upgrade
 
-    def websocket(self, protocols: Sequence[str]) -> Socket:
+    def websocket(
+        self, protocols: Sequence[str], *, message_bytes_max: int = MESSAGE_BYTES_MAX
+    ) -> Socket:
         """Upgrade to a websocket. Raises HttpError if the request is not a websocket handshake."""
         from . import websocket  # lazy: a tenth of the startup imports
 
         self._socket = websocket.accept(
-            self.request, self.reply, protocols, message_bytes_max=self._message_bytes_max
+            self.request, self.reply, protocols, message_bytes_max=message_bytes_max
         )
-        return _Socket(self._socket)
+        return self._socket
 
     def raw(self, headers: Sequence[tuple[str, str]]) -> Duplex:
         """Accept the requested upgrade. Raises HttpError if none was requested."""

@@ -20,6 +20,10 @@ class Disconnected(ConnectionError):
     """The client has disconnected."""
 
 
+class MessageTooBig(Disconnected):
+    """A websocket message exceeds the limit. The handler may still send an error before it ends."""
+
+
 class Duplex(Protocol):
     """A bidirectional byte stream after an upgrade."""
 

@@ -11,6 +11,7 @@ import hashlib
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from io import BytesIO
 from typing import Final
 
 from wsproto.connection import Connection, ConnectionState, ConnectionType
@@ -26,7 +27,7 @@ from wsproto.utilities import LocalProtocolError
 
 from pybernetes.formats.http1 import HttpError
 
-from .reply import Disconnected, Duplex, Reply
+from .reply import Disconnected, Duplex, MessageTooBig, Reply
 from .request import Request
 
 GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
@@ -37,15 +38,13 @@ NORMAL, GOING_AWAY, PROTOCOL_ERROR, TOO_BIG = 1000, 1001, 1002, 1009
 CLOSE_S: Final = 5.0
 """Timeout for the closing handshake."""
 
-MESSAGE_BYTES_MAX: Final = 4 << 20
-
 
 def accept(
     request: Request,
     reply: Reply,
     protocols: Sequence[str] = (),
     *,
-    message_bytes_max: int = MESSAGE_BYTES_MAX,
+    message_bytes_max: int,
 ) -> "WebSocket":
     """Upgrade to a websocket; `protocols` are the supported subprotocols, best first.
 
@@ -82,11 +81,18 @@ class WebSocket:
         self._message_bytes_max = message_bytes_max
         self._engine = Connection(ConnectionType.SERVER)
         self._events: deque[Event] = deque()
-        self._fragments = bytearray()
+        self._fragments = BytesIO()
+        self._message_bytes = 0
+        """The size of the current message so far, including discarded fragments."""
+        self._refusal = ""
+        """Why a message was refused, if one was."""
         self._is_closed = False
 
-    async def receive(self) -> bytes | str | None:
-        """Return the next message; None once either side has closed."""
+    async def receive(self) -> bytes | None:
+        """Return the next message, text as UTF-8; None once either side has closed.
+
+        Raises MessageTooBig.
+        """
         while not self._is_closed:
             if not self._events:
                 await self._read()
@@ -110,6 +116,9 @@ class WebSocket:
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
         """Send a close frame, and wait briefly for the peer's."""
+        if self._refusal:
+            code = TOO_BIG
+            reason = self._refusal
         if self._engine.state is ConnectionState.OPEN:
             self._is_closed = True
             try:
@@ -145,20 +154,11 @@ class WebSocket:
         else:
             self._is_closed = True
 
-    async def _handle_event(self, event: Event) -> bytes | str | None:
+    async def _handle_event(self, event: Event) -> bytes | None:
         """Handle an event; return the message that it completes, if any."""
         if isinstance(event, TextMessage | BytesMessage):
-            fragment = event.data.encode() if isinstance(event, TextMessage) else event.data
-            if len(self._fragments) + len(fragment) > self._message_bytes_max:
-                await self.close(TOO_BIG, "message too big")
-                return None
-            if event.message_finished and not self._fragments:
-                return event.data if isinstance(event, TextMessage) else bytes(fragment)
-            self._fragments += fragment
-            if not event.message_finished:
-                return None
-            message, self._fragments = bytes(self._fragments), bytearray()
-            return message.decode() if isinstance(event, TextMessage) else message
+            self._add_fragment(event)
+            return self._take_message() if event.message_finished else None
         if isinstance(event, Ping):
             await self._send_control(event.response())
         elif isinstance(event, CloseConnection):
@@ -166,6 +166,28 @@ class WebSocket:
             self.close_code = int(event.code)
             await self._send_control(event.response())
         return None
+
+    def _add_fragment(self, event: TextMessage | BytesMessage) -> None:
+        fragment = event.data.encode() if isinstance(event, TextMessage) else event.data
+        self._message_bytes += len(fragment)
+        # An oversized message is still read to its end: only then does a blocking client read.
+        if self._message_bytes <= self._message_bytes_max:
+            self._fragments.write(fragment)
+
+    def _take_message(self) -> bytes:
+        """Return the complete message, and start the next one. Raises MessageTooBig."""
+        if self._message_bytes > self._message_bytes_max:
+            self._fragments.close()
+            self._is_closed = True
+            self._refusal = (
+                f"a WebSocket message of {self._message_bytes} bytes "
+                f"exceeds the limit of {self._message_bytes_max} bytes"
+            )
+            raise MessageTooBig(self._refusal)
+        message = self._fragments.getvalue()  # unlike bytes(bytearray), this does not copy
+        self._fragments = BytesIO()
+        self._message_bytes = 0
+        return message
 
     async def _send_control(self, event: Pong | CloseConnection) -> None:
         """Send a control frame, ignoring a closed connection."""

@@ -165,12 +165,7 @@ class HttpServer:
                 headers = (*response.headers, *extra_headers)
                 await Broadcast(reply, replace(response, headers=headers), self._fan_out).run()
             case Upgrade():
-                opening = HttpOpening(
-                    request,
-                    reply,
-                    is_secure=self._is_secure,
-                    message_bytes_max=BODY_BYTES_MAX,
-                )
+                opening = HttpOpening(request, reply, is_secure=self._is_secure)
                 await _run_upgrade(opening, response, extra_headers)
 
 

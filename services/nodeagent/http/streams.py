@@ -25,7 +25,6 @@ from ..servicers.node import NodeAgent, PodLookup, container_names, has_terminal
 from .local_calls import local_agent
 from .responses import JSON_TYPE, TEXT_TYPE, RequestError, Response
 
-MESSAGE_BYTES_MAX: Final = 4 << 20
 RUN_TIMEOUT_S: Final = 4 * 3600.0
 """The time limit of `/run`; the same as the kubelet's connection timeout."""
 LOG_STREAMS: Final = ("", "All", "Stdout", "Stderr")
@@ -93,7 +92,7 @@ class Streams:
         command = Query(request.query).text("cmd").split(" ")
         call: Any = self._calls.Exec(timeout=RUN_TIMEOUT_S)
         start = pb.ExecStart(container=_ref(pod, segments[-1]), command=command)
-        outputs = {"stdout": b"", "stderr": b""}
+        outputs = {"stdout": bytearray(), "stderr": bytearray()}
         try:
             await call.write(pb.ExecInput(start=start))
             while (output := await call.read()).WhichOneof("output") != "exit":
@@ -111,7 +110,7 @@ class Streams:
             raise RequestError(
                 500, f"command '{' '.join(command)}' exited with {exit_status.code}: {text}"
             )
-        return Response(outputs["stdout"] + outputs["stderr"], JSON_TYPE)
+        return Response(b"".join(outputs.values()), JSON_TYPE)
 
     async def _run_session(
         self, request: Request, reply: Reply, segments: list[str], command: list[str]
@@ -146,7 +145,7 @@ class Streams:
 @asynccontextmanager
 async def _opening(request: Request, reply: Reply) -> AsyncGenerator[HttpOpening, None]:
     """Provide a connection to upgrade, and close it afterwards."""
-    opening = HttpOpening(request, reply, is_secure=True, message_bytes_max=MESSAGE_BYTES_MAX)
+    opening = HttpOpening(request, reply, is_secure=True)
     try:
         yield opening
     except Disconnected:

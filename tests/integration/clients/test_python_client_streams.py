@@ -1,6 +1,9 @@
 """Exec and port-forward with the official Python client, over channel-based WebSockets."""
 
 import gc
+import hashlib
+import json
+import os
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
@@ -9,6 +12,7 @@ import pytest
 from kubernetes import client, config
 from kubernetes.stream import portforward, stream
 
+from pybernetes.formats.channels import MESSAGE_BYTES_MAX, OUTCOME
 from tests.support.local_cluster import LocalCluster
 from tests.support.waiting import until
 
@@ -80,6 +84,30 @@ def test_command_gets_all_input_of_a_client_that_has_left(api: Any) -> None:
         session.write_stdin("x" * 10_000)
     session.sock.shutdown()
     until(lambda: execute(command=["cat", "/dev/shm/size"]), "8000000\n")
+
+
+def start_command(api: Any, *command: str) -> Any:
+    execute = partial(stream, api.connect_get_namespaced_pod_exec, "web", "default")
+    return execute(command=list(command), stdin=True, stdout=True, _preload_content=False)
+
+
+def test_the_largest_message_reaches_stdin(api: Any) -> None:
+    data = os.urandom(MESSAGE_BYTES_MAX - 1)  # the channel number takes a byte
+    session = start_command(api, "sh", "-c", f"head -c {len(data)} | sha256sum")
+    session.write_stdin(data)
+    session.run_forever(timeout=TIMEOUT_S)
+    assert session.read_stdout().split()[0] == hashlib.sha256(data).hexdigest()
+    session.close()
+
+
+def test_an_oversized_message_fails_the_exec_and_names_the_limit(api: Any) -> None:
+    session = start_command(api, "wc", "-c")
+    session.write_stdin(bytes(MESSAGE_BYTES_MAX))
+    session.run_forever(timeout=TIMEOUT_S)
+    status = json.loads(session.read_channel(OUTCOME))
+    assert status["status"] == "Failure"
+    assert status["message"].endswith("exceeds the limit of 33554432 bytes")
+    session.close()
 
 
 def test_exec_with_preloaded_content_returns_the_whole_output(api: Any) -> None:

@@ -1,7 +1,7 @@
 import asyncio
 import base64
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import aiohttp
@@ -9,17 +9,20 @@ import pytest
 from aiohttp import WSMsgType
 
 from pybernetes.transport.http import websocket
+from pybernetes.transport.http.reply import MessageTooBig
 
 KEY = base64.b64encode(b"0123456789abcdef")
 
 
 async def _echo(request: Any, reply: Any) -> None:
     socket = websocket.accept(request, reply, ("v5", "v4"), message_bytes_max=1 << 20)
-    while (message := await socket.receive()) is not None:
-        if message == b"enough":
-            await socket.close(4001, "enough")
-        else:
-            await socket.send(message)
+    with suppress(MessageTooBig):
+        while (message := await socket.receive()) is not None:
+            if message == b"enough":
+                await socket.close(4001, "enough")
+            else:
+                await socket.send(message)
+    await socket.close()
 
 
 @asynccontextmanager
@@ -39,7 +42,7 @@ async def test_binary_and_text_messages_of_any_size_are_echoed(serve: Any) -> No
             await socket.send_bytes(bytes(size))
             assert (await socket.receive_bytes()) == bytes(size)
         await socket.send_str("grüße")
-        assert await socket.receive_str() == "grüße"
+        assert await socket.receive_bytes() == "grüße".encode()
 
 
 async def test_best_common_subprotocol_is_negotiated(serve: Any) -> None:
@@ -74,6 +77,7 @@ async def test_oversized_message_closes_with_1009(serve: Any) -> None:
         await socket.send_bytes(bytes((1 << 20) + 1))
         message = await socket.receive()
         assert (message.type, message.data) == (WSMsgType.CLOSE, websocket.TOO_BIG)
+        assert message.extra.endswith("1048577 bytes exceeds the limit of 1048576 bytes")
 
 
 async def test_close_frame_is_echoed_with_its_code(serve: Any) -> None:
