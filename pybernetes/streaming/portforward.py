@@ -8,7 +8,7 @@ staging/src/k8s.io/kubelet/pkg/cri/streaming/portforward.
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import field
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
@@ -23,10 +23,11 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening, Socket
-from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.http.reply import Disconnected, MessageTooBig
 from pybernetes.transport.pipes import Pipe
 from pybernetes.transport.spdy import frames
 
+from . import sockets
 from .console import PROTOCOL_HEADER
 from .idle import Idle
 from .spdy import SocketPipe, SpdySession, SpdyStream
@@ -41,7 +42,8 @@ STREAMS_MAX = 2_000
 PAIR_TIMEOUT_S = 30.0
 """Timeout for the second stream of a pair to arrive."""
 PORTS_MAX = 100
-QUEUED_MESSAGES_MAX = 64
+QUEUED_CHUNKS_MAX = 4
+"""Input that waits for one port, before the whole websocket stops being read."""
 
 log = get_logger("portforward")
 
@@ -51,6 +53,9 @@ if TYPE_CHECKING:
 
 class Wire(Protocol):
     """The client side of one forwarded connection."""
+
+    can_half_close: bool
+    """Whether the client may still read after its EOF."""
 
     async def read(self) -> bytes:
         """Return the next received bytes, or b"" at EOF."""
@@ -85,10 +90,15 @@ class PortForward:
             if opening.upgrade != "websocket":
                 await self._run_spdy(agent, self._raw(opening))
                 return
-            socket = opening.websocket(WEBSOCKET_PROTOCOLS)
+            if not self._ports and TUNNELLED not in sockets.protocols(opening.request):
+                raise BadRequest("at least one port is required")
+            socket = opening.websocket(
+                WEBSOCKET_PROTOCOLS, message_bytes_max=channels.MESSAGE_BYTES_MAX
+            )
             if socket.protocol == TUNNELLED:
                 await self._run_spdy(agent, SocketPipe(socket))
             else:
+                opening.reply.keep_handler()  # clients disconnect right after their last write
                 await self._run_channels(agent, socket)
 
     def _raw(self, opening: Opening) -> Pipe:
@@ -159,11 +169,12 @@ class PortForward:
         """Serve one connection per requested port, until the last one ends."""
         framing = channels.framing(socket.protocol)
         wires = [_ChannelWire(socket, framing, 2 * at) for at in range(len(self._ports))]
+        for wire, port in zip(wires, self._ports, strict=True):
+            for channel in (wire.channel, wire.channel + 1):
+                await socket.send(framing.encode(channel, port.to_bytes(2, "little")))
         serving = []
         async with TaskGroup() as tasks:
             for wire, port in zip(wires, self._ports, strict=True):
-                for channel in (wire.channel, wire.channel + 1):
-                    await socket.send(framing.encode(channel, port.to_bytes(2, "little")))
                 serve_call = self._serve_channel(agent, wire, port)
                 serving.append(tasks.create_task(serve_call, name="port-forward"))
             reading = tasks.create_task(_read_channels(socket, framing, wires), name="reading")
@@ -172,11 +183,9 @@ class PortForward:
 
     async def _serve_channel(self, agent: "Agent", wire: "_ChannelWire", port: int) -> None:
         message = await self._forward(agent, port, wire)
+        wire.abort()
         if message:
-            try:
-                await wire.send_error(message)
-            except Disconnected:
-                return
+            await wire.send_error(message)
 
 
 @dataclass(slots=True)
@@ -204,13 +213,19 @@ class _Pair:
 async def _read_channels(
     socket: Socket, framing: channels.Framing, wires: Sequence["_ChannelWire"]
 ) -> None:
-    """Dispatch the client's messages to the connections; abort them when it disconnects."""
-    while (message := await socket.receive()) is not None:
-        frame = framing.decode(message)
-        if frame is not None and frame[0] % 2 == 0 and frame[0] // 2 < len(wires):
-            await wires[frame[0] // 2].queue.put(frame[1])
+    """Dispatch the client's messages to the connections, and EOF when it disconnects."""
+    wires_by_channel = {wire.channel: wire for wire in wires}
+    try:
+        async with aclosing(sockets.channel_input(socket, framing)) as chunks:
+            async for channel, data in chunks:
+                if channel in wires_by_channel:
+                    await wires_by_channel[channel].feed(data)
+    except MessageTooBig as error:
+        for wire in wires:
+            await wire.send_error(str(error))
+            wire.abort()
     for wire in wires:
-        wire.broken.set()
+        await wire.feed(b"")
 
 
 def _remove_pair(pairs: dict[str, _Pair], key: str, _: object) -> None:
@@ -219,6 +234,8 @@ def _remove_pair(pairs: dict[str, _Pair], key: str, _: object) -> None:
 
 class _StreamWire:
     """A `Wire` over a SPDY stream."""
+
+    can_half_close = True
 
     def __init__(self, stream: SpdyStream) -> None:
         self._stream = stream
@@ -233,31 +250,43 @@ class _StreamWire:
 class _ChannelWire:
     """A `Wire` over a pair of websocket channels, which cannot be half-closed."""
 
+    can_half_close = False
+
     def __init__(self, socket: Socket, framing: channels.Framing, channel: int) -> None:
         self.channel = channel
-        self.queue: asyncio.Queue[bytes] = asyncio.Queue(QUEUED_MESSAGES_MAX)
-        self.broken = asyncio.Event()
+        self._input: asyncio.Queue[bytes] = asyncio.Queue(QUEUED_CHUNKS_MAX)
+        self._broken = asyncio.Event()
         self._socket = socket
         self._framing = framing
 
+    async def feed(self, data: bytes) -> None:
+        """Queue the client's input, waiting while the queue is full; b"" means EOF."""
+        if not self._broken.is_set():
+            await self._input.put(data)
+
+    def abort(self) -> None:
+        """End the connection, and discard its input, which would block the other ports."""
+        self._broken.set()
+        while not self._input.empty():
+            self._input.get_nowait()
+
     async def read(self) -> bytes:
-        while not (data := await self.queue.get()):
-            continue
-        return data
+        return await self._input.get()
 
     async def write(self, data: bytes) -> None:
         for message in self._framing.messages(self.channel, data):
             await self._socket.send(message)
 
     async def send_error(self, text: str) -> None:
-        await self._socket.send(self._framing.encode(self.channel + 1, text.encode()))
+        with suppress(Disconnected):  # nobody is left to tell
+            await self._socket.send(self._framing.encode(self.channel + 1, text.encode()))
 
     async def end(self) -> None:
         """Abort the connection: the client can only see EOF when the websocket closes."""
-        self.broken.set()
+        self.abort()
 
     async def until_broken(self) -> None:
-        await self.broken.wait()
+        await self._broken.wait()
 
 
 async def _relay(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
@@ -281,6 +310,8 @@ async def _send(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
         idle.touch()
         await upstream.write(data)
     await upstream.end()
+    if not wire.can_half_close:
+        await upstream.close()
 
 
 async def _raise_on_abort(wire: Wire) -> None:

@@ -46,6 +46,10 @@ class Tunnel:
         """Half-close the connection. Raises Disconnected."""
         await self._send(pb.ForwardInput(closed=True))
 
+    async def close(self) -> None:
+        """Have the agent close the connection after all written data; `read` then returns EOF."""
+        await self._call.done_writing()
+
     async def _send(self, message: pb.ForwardInput) -> None:
         try:
             await self._call.write(message)

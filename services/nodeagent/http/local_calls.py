@@ -53,6 +53,11 @@ class LocalCall:
         if self._task.done():
             raise asyncio.InvalidStateError("the call has ended")
 
+    async def done_writing(self) -> None:
+        """End the stream of requests."""
+        if not self._task.done():
+            await self._inputs.put(_END)
+
     async def read(self) -> Any:
         """Return the next response, or EOF after the last. Raises AioRpcError on failure."""
         output = _END if self._is_read else await self._outputs.get()
@@ -92,5 +97,5 @@ class LocalCall:
         await self._outputs.put(_END)
 
     async def _received(self) -> AsyncIterator[Any]:
-        while True:
-            yield await self._inputs.get()
+        while (message := await self._inputs.get()) is not _END:
+            yield message

@@ -37,7 +37,7 @@ async def relay(
 
 
 async def _send(requests: AsyncIterator[pb.ForwardInput], writer: asyncio.StreamWriter) -> None:
-    """Write the client's data to the socket; `closed` only half-closes it."""
+    """Write the client's data to the socket, then close it. `closed` only half-closes it."""
     with suppress(OSError):
         async for message in requests:
             if writer.is_closing():  # the pod has reset the connection
@@ -49,3 +49,4 @@ async def _send(requests: AsyncIterator[pb.ForwardInput], writer: asyncio.Stream
                 case "closed":
                     if writer.can_write_eof():
                         writer.write_eof()
+        writer.close()

@@ -10,7 +10,9 @@ from typing import Any
 
 import pytest
 from kubernetes import client, config
+from kubernetes.client.rest import ApiException
 from kubernetes.stream import portforward, stream
+from kubernetes.stream.ws_client import create_websocket
 
 from pybernetes.formats.channels import MESSAGE_BYTES_MAX, OUTCOME
 from tests.support.local_cluster import LocalCluster
@@ -32,6 +34,13 @@ while True:
     connection, _ = server.accept()
     with connection:
         connection.sendall(b"you said " + connection.recv(100))
+"""
+BYTE_COUNTER = """
+import socket
+server = socket.create_server(("127.0.0.1", 0))
+print(server.getsockname()[1], flush=True)
+connection, _ = server.accept()
+print(len(connection.makefile("rb").read()), flush=True)
 """
 
 
@@ -143,3 +152,50 @@ def test_port_forward_to_a_closed_port_reports_an_error(api: Any) -> None:
     assert "error forwarding port 9 to pod web" in forward.error(9)
     local.close()
     forward.websocket.shutdown()
+
+
+def open_channels(api: Any, *ports: str) -> Any:
+    """Open a port-forward's websocket, which the JavaScript client writes to without chunking."""
+    configuration = api.api_client.configuration
+    server = configuration.host.replace("https:", "wss:")
+    url = f"{server}/api/v1/namespaces/default/pods/web/portforward?ports={','.join(ports)}"
+    socket = create_websocket(configuration, url)
+    socket.settimeout(TIMEOUT_S)
+    for _ in range(2 * len(ports)):  # each channel starts with its port
+        socket.recv()
+    return socket
+
+
+@pytest.mark.parametrize("writes", [[8_000_000], [10_000] * 800], ids=["large", "small"])
+def test_port_gets_all_input_of_a_client_that_has_left(api: Any, writes: list[int]) -> None:
+    counter = start_command(api, "python3", "-c", BYTE_COUNTER)
+    socket = open_channels(api, counter.readline_stdout(timeout=TIMEOUT_S))
+    for size in writes:
+        socket.send_binary(b"\0" + bytes(size))
+    socket.close()
+    assert counter.readline_stdout(timeout=TIMEOUT_S) == "8000000"
+    counter.close()
+
+
+def test_input_for_a_closed_port_does_not_block_the_other_ports(api: Any) -> None:
+    socket = open_channels(api, "9", "7000")
+    assert socket.recv().startswith(b"\1error forwarding port 9")
+    for _ in range(100):
+        socket.send_binary(b"\0nobody reads this")
+    socket.send_binary(b"\2hello")
+    assert socket.recv() == b"\2you said hello"
+    socket.close()
+
+
+def test_an_oversized_message_fails_the_port_forward_and_names_the_limit(api: Any) -> None:
+    counter = start_command(api, "python3", "-c", BYTE_COUNTER)
+    socket = open_channels(api, counter.readline_stdout(timeout=TIMEOUT_S))
+    socket.send_binary(b"\0" + bytes(MESSAGE_BYTES_MAX))
+    assert socket.recv().startswith(b"\1a WebSocket message of 33554433 bytes exceeds the limit")
+    socket.close()
+    counter.close()
+
+
+def test_port_forward_without_a_port_is_a_bad_request(api: Any) -> None:
+    with pytest.raises(ApiException, match="400 Bad Request"):
+        stream(api.connect_get_namespaced_pod_portforward, "web", "default")
