@@ -126,10 +126,16 @@ def exit_status(command: Sequence[str], code: int, error: str) -> Json:
 
 
 def terminal_size(data: bytes) -> tuple[int, int] | None:
-    """Parse width and height from {"Width": …, "Height": …}; None if invalid."""
+    """Parse width and height from {"Width": …, "Height": …}; None if invalid.
+
+    Case is ignored, as in Go: the JavaScript client sends `width`. One read of a SPDY stream may
+    return several sizes, of which the last one counts.
+    """
+    last_start = data.rfind(b"{")
     try:
-        size = orjson.loads(data)
-        width, height = int(size["Width"]), int(size["Height"])
+        size = orjson.loads(data[last_start:].lower())
+        width = int(size["width"])
+        height = int(size["height"])
     except (ValueError, KeyError, TypeError):
         return None
     return (width, height) if 0 < width < SIZE_MAX and 0 < height < SIZE_MAX else None

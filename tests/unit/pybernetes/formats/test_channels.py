@@ -48,6 +48,8 @@ def test_success_is_a_status_or_empty_in_old_protocols() -> None:
     [
         (b'{"Width":80,"Height":24}', (80, 24)),
         (b'{"Width":0,"Height":24}', None),
+        (b'{"height":24,"width":80}', (80, 24)),
+        (b'{"Width":1,"Height":1}\n{"Width":80,"Height":24}\n', (80, 24)),
         (b'{"Width":80}', None),
         (b'{"Width":70000,"Height":24}', None),
         (b'{"Width":null,"Height":24}', None),
