@@ -200,6 +200,30 @@ async def test_exec_forwards_stdin(bench: Bench) -> None:
         await session.close()
 
 
+async def test_exec_output_flows_while_stdin_is_backed_up(bench: Bench) -> None:
+    await bench.sandbox()
+    if bench.runtime.name == "fake":
+        pytest.skip("the fake runtime runs no commands")
+    await bench.start_program("for-ever")
+    size = 32 << 20  # more than all buffers of one direction
+    script = f"import sys; print('x' * {size}, flush=True); print(len(sys.stdin.read({size})))"
+    command = ["python3", "-c", script]
+    session = await bench.runtime.exec(bench.uid, "main", command, tty=False, stdin=True)
+
+    async def write_input() -> None:
+        for _ in range(1024):
+            await session.write(bytes(size // 1024))
+
+    try:
+        async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as tasks:
+            tasks.create_task(write_input())
+            output = b"".join([data async for _, data in session.output()])
+        line, input_bytes = output.split()
+        assert (len(line), int(input_bytes)) == (size, size)
+    finally:
+        await session.close()
+
+
 async def read_until(session: Any, marker: bytes) -> bytes:
     """Read a session's output until it contains `marker` or ends."""
     output = b""

@@ -19,6 +19,8 @@ from ..protocol import StartError
 
 PROTOCOL = "v4.channel.k8s.io"
 CONNECT_TIMEOUT_S = 30.0
+CLOSE_TIMEOUT_S = 30.0
+"""How long a closed session waits for the runtime to take the remaining input."""
 READ_BYTES = 1 << 16
 HEAD_BYTES_MAX = 1 << 14
 FAILED = 126
@@ -79,8 +81,9 @@ class Session:
                         open_.discard(kind)
                 elif isinstance(event, StreamReset):
                     open_.discard(kind)
-            with suppress(ConnectionError):
-                await self._flush()
+            # No drain: a command that is blocked on its output never makes room in its stdin.
+            if not self._writer.is_closing():
+                self._writer.write(self._spdy.take())
         if message := failure(self._status):
             yield ("stderr" if "stderr" in self._streams else "stdout"), f"{message}\n".encode()
         self.has_exited = True
@@ -91,8 +94,12 @@ class Session:
 
     async def close(self) -> None:
         self._writer.close()
-        with suppress(ConnectionError):
-            await self._writer.wait_closed()
+        try:
+            with suppress(ConnectionError):
+                async with asyncio.timeout(CLOSE_TIMEOUT_S):
+                    await self._writer.wait_closed()
+        except TimeoutError:
+            self._writer.transport.abort()
 
     async def begin(self) -> None:
         """Open the streams."""
