@@ -18,7 +18,6 @@ from .shim.attach_protocol import (
 )
 
 CHUNK_BYTES = 1 << 16
-CLOSE_TIMEOUT_S = 1.0
 
 
 class ProcessAttach:
@@ -57,10 +56,10 @@ class ProcessAttach:
 
     async def close(self) -> None:
         """Detach."""
-        self._writer.close()
-        with suppress(ConnectionError, TimeoutError):
-            async with asyncio.timeout(CLOSE_TIMEOUT_S):
-                await self._writer.wait_closed()
+        # A graceful close could wait for ever: it stops reading, which blocks the container.
+        self._writer.transport.abort()
+        with suppress(ConnectionError):
+            await self._writer.wait_closed()
 
     async def _send(self, kind: FrameKind, payload: bytes = b"") -> None:
         if self._writer.is_closing():
@@ -73,6 +72,8 @@ async def attach(directory: Path, *, stdin: bool) -> ProcessAttach:
     """Connect to the shim of a container. Raises OSError if it has exited."""
     with socket_address(directory / SOCKET_NAME) as address:
         reader, writer = await asyncio.open_unix_connection(address)
+    # A finished write is then in the kernel, where `close` cannot discard it.
+    writer.transport.set_write_buffer_limits(high=0)
     greeting = WITH_STDIN if stdin else WITHOUT_STDIN
     writer.write(encode_frame(FrameKind.HELLO, greeting))
     return ProcessAttach(reader, writer)

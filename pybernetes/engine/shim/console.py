@@ -38,9 +38,10 @@ READ_BYTES = 64 << 10
 BACKLOG_BYTES_MAX = 256 << 10
 """A client with more unsent output than this lags, which blocks the container's writes."""
 STALL_TIMEOUT_S = 30.0
-"""A client that reads nothing for this long is dropped, which unblocks the container."""
-BACKLOG_POLL_MS = 1000
-"""The poll timeout while a client lags."""
+"""After the container's exit, a client that reads nothing for this long is dropped.
+
+Until then a client may pause for any time, as with containerd.
+"""
 EXIT_POLL_MS = 100
 """The poll timeout while the container's remaining processes exit."""
 CLIENTS_MAX = 64
@@ -91,10 +92,13 @@ class Client:
         self.flush()
 
     def flush(self) -> None:
-        """Send buffered output without blocking. Raises OSError if the client has disconnected."""
+        """Send buffered output without blocking."""
         try:
             sent_bytes = self.connection.send(self.pending_output)
         except BlockingIOError:
+            return
+        except OSError:  # the client has left, but stays until all its input has been read
+            self.pending_output = b""
             return
         if sent_bytes:
             self._last_sent_s = time.monotonic()
@@ -150,18 +154,15 @@ class Console:
         while self._outputs:
             poll = self._create_poll()
             poll.register(exit_fd, select.POLLIN)
-            timeout_ms = BACKLOG_POLL_MS if self._has_lagging_client() else None
-            ready = dict(poll.poll(timeout_ms))
+            ready = dict(poll.poll())
             self._handle_events(ready)
-            self._drop_stalled_clients()
             if exit_fd in ready:
                 return
 
     def _copy_remaining_output(self, kill_remaining: Callable[[], None]) -> None:
         while self._outputs:
             kill_remaining()
-            timeout_ms = BACKLOG_POLL_MS if self._has_lagging_client() else EXIT_POLL_MS
-            ready = dict(self._create_poll().poll(timeout_ms))
+            ready = dict(self._create_poll().poll(EXIT_POLL_MS))
             self._handle_events(ready)
             self._drop_stalled_clients()
             if self._terminal in self._outputs and not is_readable(self._terminal):
@@ -217,11 +218,8 @@ class Console:
         stream = self._outputs[descriptor]
         self._log.feed(stream, data)
         kind = FrameKind.STDOUT if stream == "stdout" else FrameKind.STDERR
-        for client in list(self._clients.values()):
-            try:
-                client.send_frame(kind, data)
-            except OSError:
-                self._drop_client(client)
+        for client in self._clients.values():
+            client.send_frame(kind, data)
 
     def _close_output(self, descriptor: int) -> None:
         stream = self._outputs.pop(descriptor)
