@@ -101,6 +101,7 @@ def test_bad_request_errors_include_the_cause(admin: TypedClient) -> None:
         ("Exec", [{"start": POD}], "INVALID_ARGUMENT", "at least 1 command"),
         ("Exec", [sleep, sleep], "INVALID_ARGUMENT", "only the first message"),
         ("Exec", [sleep, {"stdin": b"x"}], "INVALID_ARGUMENT", "requires start.stdin"),
+        ("Exec", [sleep, {"stdin": bytes(4 << 20)}], "RESOURCE_EXHAUSTED", "3145728"),
         ("Attach", [sleep], "INVALID_ARGUMENT", "command must be empty"),
         ("PortForward", [{"start": POD}], "INVALID_ARGUMENT", "between 1 and 65535"),
         ("PortForward", [{"start": {**POD, "port": 9}}], "UNAVAILABLE", "9"),
