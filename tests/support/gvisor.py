@@ -31,5 +31,6 @@ def in_gvisor(*command: str | Path, as_root: bool, timeout_s: float = COMMAND_TI
             *("do", f"--cwd={ROOT}", *user),
             *("env", "-i", f"PATH={PYBERNETES.parent}:{os.environ['PATH']}", "LANG=C.UTF-8"),
             *("sh", "-c", NEW_HOME, "sh", *command),
+            stdin="",  # runsc gives its streams to nobody, even if one is the host's /dev/null
             timeout_s=timeout_s,
         )

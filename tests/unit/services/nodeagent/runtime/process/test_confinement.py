@@ -10,7 +10,8 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.engine.seccomp import compiled, runtime_default
+from pybernetes.engine.seccomp import compiled
+from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import USERS
 from pybernetes.engine.stopping import number_of
 from pybernetes.services.nodeagent.core.pods.capabilities import (
