@@ -231,7 +231,9 @@ class PodActions:
             await self.volumes.bind(pod, Container(name=container.name), {}, references, ip)
             raise
         bound = await self.volumes.bind(pod, container, variables, references, ip)
-        termination_mounts = termination.mount(self.pod_dir(pod), container, attempt, bound.mounts)
+        termination_mounts = termination.mount(
+            self.pod_dir(pod), container, attempt, bound.mounts, self.runtime.owners
+        )
         names, edits = await self.devices.edits(pod, container)
         device_mounts = [
             BoundMount(each.source, each.target, each.read_only) for each in edits.mounts

@@ -6,6 +6,7 @@ from contextlib import aclosing
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Container, Pod
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.linux.files import sync_directory
 
 from ..core.pods import reboot
@@ -20,12 +21,17 @@ from ..core.pods.termination import (
 from ..core.volumes.ephemeral import all_containers
 from ..runtime.protocol import BoundMount, ContainerRuntime
 from ..volumes.files import MESSAGES
+from ..volumes.ownership import set_mode
 
 RUNS_KEPT = 2
 
 
 def mount(
-    root: Path, container: Container, attempt: int, others: Iterable[BoundMount]
+    root: Path,
+    container: Container,
+    attempt: int,
+    others: Iterable[BoundMount],
+    owners: OwnerKeeping,
 ) -> list[BoundMount]:
     """Create a run's termination message file; return its mount, if one is needed."""
     target = container.termination_message_path
@@ -37,7 +43,7 @@ def mount(
         if int(old.stem) <= attempt - RUNS_KEPT:
             old.unlink()
     path.touch()
-    path.chmod(0o666)  # writable by any container user
+    set_mode(path, 0o666, owners)  # writable by any container user
     return [BoundMount(str(path), target, optional=True)]
 
 

@@ -3,6 +3,7 @@
 Each command that enters the container repeats these steps, and finds the files of the first run.
 """
 
+import errno
 import os
 import stat
 
@@ -97,6 +98,9 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
     if file.exists:
         return file.path
     parent = _create_path(root, os.fsdecode(os.path.dirname(file.path)), is_directory=True)
+    is_start = root.container_pid == os.getpid()
+    if is_start and root.is_read_only(parent):
+        raise OSError(errno.EROFS, os.strerror(errno.EROFS), name)
     if root.on_host(file.path) == file.path:  # nothing may be created among the host's own files
         stand_in_parent = root.scratch + b"/mount-points" + parent
         os.makedirs(stand_in_parent, exist_ok=True)

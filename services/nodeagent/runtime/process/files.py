@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.engine.container import Container, read_record, write_record
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.spec import Spec
 from pybernetes.linux.files import names_in
 from pybernetes.linux.machine import boot_id
@@ -35,6 +36,7 @@ from ...core.pods.observed import (
 )
 from ...core.resources.storage import SHARED, Storage
 from ...host.disks import directory_usage, files_usage
+from ...volumes.ownership import set_mode
 from ..sandbox_files import ETC
 
 KEPT_RUNS = 2
@@ -112,13 +114,14 @@ class PodFiles:
         is_running = pause and start_time(pause["shim"]) == pause["shim_started"]
         return (pause["shim"], pause["first"]) if pause and is_running else ()
 
-    def write_etc(self, texts: Mapping[str, str]) -> dict[str, str]:
+    def write_etc(self, texts: Mapping[str, str], owners: OwnerKeeping) -> dict[str, str]:
         """Write the files in /etc that the containers share; map their paths to the host's."""
         shared = {}
         for name, text in texts.items():
             if text:
-                (path := self.path / name).write_text(text)
-                path.chmod(0o644)
+                path = self.path / name
+                path.write_text(text)
+                set_mode(path, 0o644, owners)
                 shared[f"/etc/{name}"] = str(path)
         return shared
 

@@ -197,7 +197,7 @@ class ProcessRuntime(ContainerRuntime):
         if config.share_processes and self._may_mount and not config.host_pid:
             shared["pause"] = await finish(self._engine.pause(files.path))
         texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")
-        shared["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)))
+        shared["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)), self.owners)
         files.save_sandbox({**asdict(config), **shared})
 
     async def _create_namespaces(self, files: PodFiles, config: SandboxConfig) -> dict[str, object]:

@@ -105,9 +105,13 @@ def _prepare_for_writing(
     mode = file.status.st_mode
     if stat.S_ISDIR(mode):
         raise failure(errno.EISDIR)
-    if stat.S_ISREG(mode):  # devices and FIFOs are writable on a read-only mount
+    # Devices and FIFOs are writable on a read-only mount. For other files, the kernel checks the
+    # mount before the permissions only if it is to truncate them.
+    if stat.S_ISREG(mode) and flags & os.O_TRUNC:
         root.require_writable_mount(file, thread)
     file.require_access(thread.credentials, ACCESS_BY_OPEN_MODE[flags & os.O_ACCMODE] | os.W_OK)
+    if stat.S_ISREG(mode):
+        root.require_writable_mount(file, thread)
     # A process that replaces the whole content is taken to have finished reading the old one.
     finished_reader = thread.pid if flags & os.O_TRUNC else None
     _require_no_readers(root, file, except_pid=finished_reader)
