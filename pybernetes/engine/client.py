@@ -12,6 +12,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
+from pybernetes.linux.files import stop_inheritance
 from pybernetes.linux.machine import boot_id
 from pybernetes.linux.pids import gone, start_time
 from pybernetes.machinery.host_restrictions import Restriction
@@ -86,7 +87,9 @@ class Engine:
 
     async def create(self, path: Path, spec: Spec) -> Container:
         """Create a container in a new directory. Raises StartError."""
-        (path / "scratch").mkdir(parents=True)
+        path.mkdir(parents=True, exist_ok=True)
+        stop_inheritance(path)
+        (path / "scratch").mkdir()
         container = Container(path)
         container.write_spec(spec._replace(scratch=f"{path}/scratch"))
         if spec.mode.is_traced and spec.layers:

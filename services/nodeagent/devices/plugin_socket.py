@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Final
 from pybernetes.linux.files import short_path
 from pybernetes.logs import get_logger
 
+from ..host import public_paths
+
 if TYPE_CHECKING:
     from .plugin_devices import PluginDevices
 
@@ -40,7 +42,7 @@ class PluginSocket:
     async def run(self) -> None:
         """Serve registrations until cancelled."""
         loop, directory = asyncio.get_running_loop(), self._data_dir / DIRECTORY
-        directory.mkdir(parents=True, exist_ok=True)
+        public_paths.create_directory(directory)
         with (
             short_path(directory) as short_directory,
             closing(socket.socket(socket.AF_UNIX)) as listener,

@@ -17,6 +17,8 @@ from pybernetes.engine.host import container_files
 from pybernetes.linux.files import names_in
 from pybernetes.logs import get_logger
 
+from . import public_paths
+
 PODS, CONTAINERS = "pods", "containers"
 NAME_BYTES_MAX: Final = 255
 SUFFIX: Final = ".log"
@@ -50,7 +52,7 @@ def _add(link: Path, container_id: str) -> None:
     namespace, pod, _ = directory.parent.name.split("_", 2)
     for each in (directory, root / CONTAINERS):
         _refuse_symlinks(each)
-        each.mkdir(parents=True, exist_ok=True)
+        public_paths.create_directory(each)
     for old in directory.glob(f"*{SUFFIX}"):
         if old.stem != str(int(link.stem) - 1):
             _unlist(root, old)

@@ -10,12 +10,15 @@ import stat
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from pybernetes.linux.files import stop_inheritance
+
 if TYPE_CHECKING:  # `pybernetes up` reads the registry before it loads anything slow
     from ..config import Config
 
 MARKER: Final = ".hidden-from-pods"
 """Marks a registered directory. Without it or a CA key, its link is out of date."""
 MODE: Final = 0o700
+PARENTS_OF_POD_FILES: Final = ("pods", "volumes", "memory", "local-volumes")
 
 
 def protect(config: "Config") -> None:
@@ -23,9 +26,18 @@ def protect(config: "Config") -> None:
     config.data_dir.mkdir(parents=True, exist_ok=True, mode=MODE)
     dir_stat = config.data_dir.stat()
     if dir_stat.st_uid == os.geteuid() and not dir_stat.st_mode & stat.S_ISVTX:  # not /tmp itself
+        _stop_inheritance(config.data_dir)
         config.data_dir.chmod(MODE)
     for directory in own(config):
         register(directory)
+
+
+def _stop_inheritance(data_dir: Path) -> None:
+    """Keep the default ACL and the group of the user's home from containers and volumes."""
+    stop_inheritance(data_dir)
+    for name in PARENTS_OF_POD_FILES:  # an earlier release may have created them with both
+        if (data_dir / name).is_dir():
+            stop_inheritance(data_dir / name)
 
 
 def own(config: "Config") -> list[Path]:

@@ -25,6 +25,7 @@ from pybernetes.rpc.csi import registration_pb2_grpc as pb_grpc
 from ..config import Config
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
+from ..host import public_paths
 
 TIMEOUT_S: Final = 10.0
 RETRY_S, RETRY_MAX_S = 0.5, 60.0
@@ -79,7 +80,7 @@ class Plugins:
 
     async def run(self) -> None:
         """Watch the directory until cancelled."""
-        registry_dir(self._config).mkdir(parents=True, exist_ok=True)
+        public_paths.create_directory(registry_dir(self._config))
         with (
             short_path(registry_dir(self._config)) as self._short_dir,
             short_path(self._data_dir) as self._short_data_dir,

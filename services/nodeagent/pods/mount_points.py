@@ -10,9 +10,8 @@ from pathlib import Path, PurePosixPath
 from pybernetes.api.core_v1 import Container, Pod
 
 from ..core.pods.environment import ConfigError
+from ..host import public_paths
 from ..runtime.protocol import BoundMount
-
-DIRECTORY_MODE = 0o755
 
 
 def nested(pod: Pod, container: Container, mounts: Sequence[BoundMount]) -> dict[Path, Path]:
@@ -43,13 +42,7 @@ def create(points: dict[Path, Path]) -> None:
     """Create the missing ones of `nested`. Raises ConfigError."""
     for point, source in points.items():
         try:
-            for path in (*reversed(point.parents), point):
-                if path.exists():
-                    continue
-                if path == point and not source.is_dir():
-                    path.touch()
-                else:
-                    path.mkdir()
-                    path.chmod(DIRECTORY_MODE)
+            if not point.exists():
+                public_paths.create_mount_point(point, source=source)
         except OSError as error:
             raise ConfigError(f"cannot create a nested mount point: {error}") from error

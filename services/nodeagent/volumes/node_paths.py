@@ -11,6 +11,7 @@ from ..core.volumes import extra_mounts
 from ..core.volumes.kinds import Content, Host, Local, label
 from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
+from ..host import public_paths
 from ..runtime.protocol import BoundMount
 from . import paths
 
@@ -78,11 +79,10 @@ class NodePaths:
     def _create_private(self, path: Path) -> Path:
         """Return a private path, after creating its parent and the mount points below it."""
         private = self._data_dir / PRIVATE / path.relative_to(path.anchor)
-        private.parent.mkdir(parents=True, exist_ok=True)
+        public_paths.create_directory(private.parent)
         for each in self._mounts:
             if each.node_path.is_relative_to(path):
                 point = private / each.node_path.relative_to(path)
-                point.parent.mkdir(parents=True, exist_ok=True)
                 if not os.path.lexists(point):
-                    point.mkdir(exist_ok=True) if each.host_path.is_dir() else point.touch()
+                    public_paths.create_mount_point(point, source=each.host_path)
         return private

@@ -11,9 +11,8 @@ from typing import Final
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Host, Local
-from ..host import log_links
+from ..host import log_links, public_paths
 
-FILE_MODE, DIRECTORY_MODE = 0o644, 0o755
 LOGS: Final = Path("/var/log")
 OWN_LOGS: Final = (log_links.PODS, log_links.CONTAINERS)
 
@@ -28,9 +27,9 @@ def host(content: Host, data_dir: Path) -> Path:
         raise ConfigError(f"invalid HostPath `{path}`: must not contain '..'")
     path = redirect(path, data_dir)
     if content.type in ("", "DirectoryOrCreate") and not path.exists():
-        path.mkdir(parents=True, exist_ok=True, mode=DIRECTORY_MODE)
-    elif content.type == "FileOrCreate" and not path.exists():
-        os.close(os.open(path, os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
+        public_paths.create_directory(path)
+    elif content.type == "FileOrCreate":
+        public_paths.create_file(path)
     checks = {
         "": (path.exists, "path"),
         "Directory": (path.is_dir, "directory"),
@@ -56,12 +55,15 @@ def redirect(path: Path, data_dir: Path) -> Path:
     """
     if (moved := kubelet_dir.on_host(path, data_dir)) != path:
         for name, own in kubelet_dir.ENTRIES.items():
-            (data_dir / kubelet_dir.REST / name).mkdir(parents=True, exist_ok=True)  # a mount point
-            (data_dir / own).mkdir(exist_ok=True, mode=0o700 if name == "pods" else DIRECTORY_MODE)
+            public_paths.create_directory(data_dir / kubelet_dir.REST / name)  # a mount point
+            if name == "pods":
+                (data_dir / own).mkdir(exist_ok=True, mode=0o700)
+            else:
+                public_paths.create_directory(data_dir / own)
         return moved
     if path == LOGS or any(path.is_relative_to(LOGS / name) for name in OWN_LOGS):
         for name in OWN_LOGS:
-            (log_links.root_of(data_dir) / name).mkdir(parents=True, exist_ok=True)
+            public_paths.create_directory(log_links.root_of(data_dir) / name)
         return log_links.root_of(data_dir) / path.relative_to(LOGS)
     return path
 
@@ -73,7 +75,7 @@ def host_logs(node_logs: Path) -> Iterator[Path]:
         if entry.name in OWN_LOGS or entry.is_symlink() or point.is_symlink():
             continue
         if not point.exists():
-            point.mkdir(exist_ok=True) if entry.is_dir() else point.touch()
+            public_paths.create_mount_point(point, source=entry)
         if point.is_dir() == entry.is_dir():
             yield entry
 

@@ -1,0 +1,32 @@
+"""Creates directories and files that containers see, with the same modes under any umask."""
+
+import stat
+from pathlib import Path
+
+DIRECTORY_MODE = 0o755
+FILE_MODE = 0o644
+
+
+def create_directory(path: Path) -> None:
+    """Create a directory and its parents, unless it exists. Raises OSError."""
+    for directory in (*reversed(path.parents), path):
+        if not directory.is_dir():
+            directory.mkdir(exist_ok=True)
+            inherited_bit = directory.stat().st_mode & stat.S_ISGID
+            directory.chmod(DIRECTORY_MODE | inherited_bit)
+
+
+def create_file(path: Path) -> None:
+    """Create an empty file, unless it exists. Raises OSError."""
+    if not path.exists():
+        path.touch()
+        path.chmod(FILE_MODE)
+
+
+def create_mount_point(path: Path, *, source: Path) -> None:
+    """Create a directory or a file, whichever `source` is, with its parents. Raises OSError."""
+    if source.is_dir():
+        create_directory(path)
+    else:
+        create_directory(path.parent)
+        create_file(path)
