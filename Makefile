@@ -25,7 +25,7 @@ TRANSPORT ?=
 ROOTLESS_NETWORK ?=
 SEEDS ?= 1-10
 OF ?= store
-# Empty: `make differential` compares both the API server and the controllers.
+# Empty: `make differential` compares every part whose reference is installed.
 PART ?=
 PODS ?= 3000
 # Empty: `make chaos` runs on one machine.
@@ -195,7 +195,8 @@ fuzz: setup  ## fuzz a test API server with requests generated from its OpenAPI 
 	$(BIN)/python -m tests.support.api_fuzz --seconds $(SECONDS) --seed $(SEED)
 
 .PHONY: differential
-differential: setup  ## play generated histories on our API server, controllers and node, and on Kubernetes' (SEEDS=1-10 PART=api|controllers|node KUBE_CONTROLLER_MANAGER=FILE KUBELET=FILE)
+differential: export PATH := $(CURDIR)/.clients/bin:$(PATH)
+differential: try-clients  ## play generated histories on our API server, controllers, node and containers, and on Kubernetes' (SEEDS=1-10 PART=api|controllers|node|containers KUBE_CONTROLLER_MANAGER=FILE KUBELET=FILE)
 	$(BIN)/python -m tests.support.differential $(SEEDS) $(PART:%=--of %)
 
 simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF=store|rollbacks|autoscaling)

@@ -87,11 +87,11 @@ class Engine:
 
     async def create(self, path: Path, spec: Spec) -> Container:
         """Create a container in a new directory. Raises StartError."""
-        path.mkdir(parents=True, exist_ok=True)
-        stop_inheritance(path)
-        (path / "scratch").mkdir()
+        scratch = path / "scratch"
+        scratch.mkdir(parents=True)
+        stop_inheritance(scratch)
         container = Container(path)
-        container.write_spec(spec._replace(scratch=f"{path}/scratch"))
+        container.write_spec(spec._replace(scratch=str(scratch)))
         if spec.mode.is_traced and spec.layers:
             response = await self._call(ASSEMBLE, path, layers=spec.layers)
             if response != OK:

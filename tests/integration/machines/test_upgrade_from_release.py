@@ -37,6 +37,7 @@ FIRST, SECOND = "8e5c40a", "a2a864b"
 The first has no images, PVCs or CRDs; neither has multi-machine clusters.
 """
 THIRD, FOURTH, FIFTH, SIXTH = "2d5bf10", "5d10fb6", "ea09d1b6", "8cfc2080"
+SEVENTH = "d19a662b"
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
 apiVersion: v1
@@ -270,7 +271,7 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
 
 
 @pytest.mark.parametrize("is_root", [True, False], ids=["root", "rootless"])
-@pytest.mark.parametrize("release", [FIFTH, pytest.param(SIXTH, marks=pytest.mark.core)])
+@pytest.mark.parametrize("release", [FIFTH, SIXTH, pytest.param(SEVENTH, marks=pytest.mark.core)])
 def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, release, is_root):
     machine, old_bin = lab.add("one"), install(release)
     kinds, ids = "deployments,services,secrets,pvc,pv,crd", "-o=jsonpath={..containerID}"
@@ -300,7 +301,7 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, relea
         machine.kubectl("exec", "deploy/db", "--", "sh", "-c", "echo kept > /data/file")
         before, containers = contents(machine, kinds), machine.kubectl("get", "pods", ids)
         run("backup", archive := user.home / "old.tar.gz", bin=old_bin)
-        if release == SIXTH:
+        if release != FIFTH:
             run("save", saved := user.home / "saved.tar", bin=old_bin)
 
         assert "The package has changed" in run("up")
@@ -313,14 +314,15 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, relea
         run("restore", archive)
         assert contents(machine, kinds) == before
         run("down", "--purge")
-        if release == SIXTH:
+        if release != FIFTH:
             run("up", "--from", saved)
             assert_is_whole("copied")
             run("down", "--purge")
 
 
 @pytest.mark.parametrize("mode", ["root", "user", "traced"])
-def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, mode):
+@pytest.mark.parametrize("release", [SIXTH, SEVENTH])
+def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, release, mode):
     machine = lab.add("one")
     script = "echo mine >/tmp/file; trap 'exit 7' TERM; echo started; sleep 3600 & wait"
     with rootless_user() as user:
@@ -332,7 +334,7 @@ def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, m
         machine.kubeconfig = user.home / "data/kubeconfig" if prefix else machine.kubeconfig
         (image := user.home / "busybox.tar").write_bytes(busybox_archive())
         for command in (("up", "--images=always"), ("load", image)):
-            machine.run(*prefix, install(SIXTH) / "pybernetes", *command)
+            machine.run(*prefix, install(release) / "pybernetes", *command)
         machine.kubectl(
             "run", "old", f"--image={IMAGE}", "--restart=Never", "--", "sh", "-c", script
         )

@@ -89,6 +89,21 @@ def test_a_signal_ends_the_command_and_the_next_build_removes_what_is_left(proje
     assert project.unfinished == []
 
 
+def test_a_command_that_has_closed_its_output_ends_with_its_build(project):
+    time_s = f"98764{os.getpid() % 10000}"  # no other test's command has this number
+
+    def is_running():
+        pids = map(int, filter(str.isdigit, os.listdir("/proc")))
+        return any(read_proc_file(pid, "cmdline") == f"sleep\0{time_s}\0" for pid in pids)
+
+    project.write("FROM BASE", f"RUN exec sleep {time_s} >/log 2>&1")
+    with project.start(project.archive) as build:
+        until(is_running)
+        build.kill()
+    until(is_running, False)
+    until(lambda: processes_of(project), [])
+
+
 def test_a_build_that_is_killed_at_any_time_changes_no_later_image(project):
     fill(project.context, 300)
     project.write(*STEPS[:2], "RUN cp -a /app /copy && rm -r /srv", STEPS[-1])

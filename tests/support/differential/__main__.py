@@ -14,13 +14,14 @@ import uvloop
 
 from tests.support import kube_apiserver
 from tests.support.api_differential import compare as api
+from tests.support.container_differential import compare as containers
 from tests.support.node_differential import compare as node
-from tests.support.requirements import CNI_PLUGINS, kube_program
+from tests.support.requirements import CNI_PLUGINS, kube_program, remedy, unmet
 
 from . import cluster, histories
 from .compare import Comparison
 
-PARTS = ("api", "controllers", "node")
+PARTS = ("api", "controllers", "node", "containers")
 CONCURRENCY = 60
 """Histories spend most of their time waiting for timers."""
 
@@ -49,6 +50,19 @@ async def run(
         return (await asyncio.gather(*map(check, seeds))).count(False)
 
 
+def _what_is_missing(part: str) -> str:
+    """Return what to do before a part can run; empty if it can."""
+    if part == "containers":
+        return remedy(unmet(*containers.REQUIREMENTS))
+    if part == "node":
+        if os.geteuid() == 0 and kube_program("kubelet") and CNI_PLUGINS.is_dir():
+            return ""
+        return "as root, install containerd and containernetworking-plugins, and set KUBELET"
+    if kube_apiserver.controller_manager() and shutil.which("etcd"):
+        return ""
+    return "install etcd, and set KUBE_CONTROLLER_MANAGER to a kube-controller-manager"
+
+
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("seeds", help="seeds and ranges of them: 1-100,250")
@@ -58,17 +72,14 @@ def main() -> int:
     parser.add_argument("--no-shrink", action="store_true", help="print whole histories")
     parser.add_argument("--logs", type=Path, help="a new directory in which to keep the logs")
     parser.add_argument("--attempts", type=int, default=node.ATTEMPTS, help="for the node")
-    parser.add_argument("--bin", type=Path, help="for the node: another release's directory bin/")
+    parser.add_argument("--bin", type=Path, help="for the last two: another release's bin/")
     arguments = parser.parse_args()
     if not re.fullmatch(r"\d+(-\d+)?(,\d+(-\d+)?)*", arguments.seeds):
         parser.error(f"not seeds: {arguments.seeds}")
-    parts = arguments.of or PARTS[:2]
-    if {*parts} - {"node"} and not (kube_apiserver.controller_manager() and shutil.which("etcd")):
-        parser.error("install etcd, and set KUBE_CONTROLLER_MANAGER to a kube-controller-manager")
-    if os.geteuid() == 0 and kube_program("kubelet") and CNI_PLUGINS.is_dir():
-        parts = arguments.of or PARTS
-    elif "node" in parts:
-        parser.error("as root, install containerd and containernetworking-plugins, and set KUBELET")
+    parts = arguments.of or [part for part in PARTS if not _what_is_missing(part)] or PARTS
+    for part in parts:
+        if advice := _what_is_missing(part):
+            parser.error(advice)
     ranges = (part.split("-") for part in arguments.seeds.split(","))
     seeds = [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
 
@@ -83,6 +94,8 @@ def main() -> int:
             job = (seeds, directory / part, report, shrinks)
             if part == "node":
                 count = node.run(*job[:3], arguments.attempts, arguments.bin)
+            elif part == "containers":
+                count = containers.run(seeds, report, arguments.bin)
             else:
                 count = api.run(*job) if part == "api" else uvloop.run(run(*job))
             report(f"{part}: {len(seeds)} seeds, {count} differ")

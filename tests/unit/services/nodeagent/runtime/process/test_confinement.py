@@ -12,7 +12,7 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.engine.seccomp import compiled
 from pybernetes.engine.seccomp_default import runtime_default
-from pybernetes.engine.spec import USERS
+from pybernetes.engine.spec import IDS_PER_NAMESPACE
 from pybernetes.engine.stopping import number_of
 from pybernetes.services.nodeagent.core.pods.capabilities import (
     DEFAULT,
@@ -74,8 +74,10 @@ def test_invalid_seccomp_profile_raises_a_descriptive_error(text: str, message: 
 
 def test_user_namespace_uid_ranges_do_not_overlap() -> None:
     firsts = [first_user(ip) for ip in ("10.0.1.1", "10.0.1.2", "10.0.255.253")]
-    assert all(first >= USERS and first + USERS <= 1 << 32 for first in firsts)
-    assert len({first // USERS for first in firsts}) == len(firsts)
+    assert all(
+        first >= IDS_PER_NAMESPACE and first + IDS_PER_NAMESPACE <= 1 << 32 for first in firsts
+    )
+    assert len({first // IDS_PER_NAMESPACE for first in firsts}) == len(firsts)
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.container import Container, write_record
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.spec import TRACED, Exited, Spec, Started
 from pybernetes.linux.pids import start_time
 from pybernetes.services.nodeagent.core.resources.storage import SHARED
@@ -61,7 +62,7 @@ def test_storage_counts_the_logs_of_all_runs_but_only_the_newest_layer(tmp_path:
         (run.path / "scratch" / "upper").mkdir(parents=True)
         (run.path / "scratch" / "upper" / "file").write_bytes(b"x" * size)
         run.log.write_bytes(b"x" * (1 << 16))
-    files.write_etc({"hosts": "x" * 100})
+    files.write_etc({"hosts": "x" * 100}, REAL_OWNERS)
     assert files.storage()[SHARED].layer.bytes == 100
     storage = files.storage()["main"]
     assert (storage.layer.bytes >> 16, storage.logs.bytes >> 16) == (1, 2)

@@ -1,0 +1,129 @@
+"""The differences that the comparison accepts. The manual lists each of them.
+
+A rule names keys, without the process, and may narrow them to values and to certain pods.
+"""
+
+import ctypes
+import re
+import resource
+import subprocess
+from collections.abc import Callable
+from functools import cache
+from typing import NamedTuple
+
+from pybernetes.engine.seccomp import LIBRARY
+from pybernetes.linux import capabilities
+
+from .pods import Case
+
+
+class Difference(NamedTuple):
+    key: str
+    reference: str | None
+    ours: str | None
+    """None if the report lacks the key."""
+
+
+class Rule(NamedTuple):
+    keys: str
+    """A regular expression."""
+    applies: Callable[[Case, Difference], bool] = lambda _case, _difference: True
+
+
+def is_known(mode: str, case: Case, difference: Difference) -> bool:
+    _process, _, key = difference.key.partition(" ")
+    rules = (*EVERYWHERE, *_of_old_containerd(), *BY_MODE[mode])
+    return any(re.fullmatch(rule.keys, key) and rule.applies(case, difference) for rule in rules)
+
+
+def _ours_is(*values: str | None) -> Callable[[Case, Difference], bool]:
+    return lambda _case, difference: difference.ours in values
+
+
+def _is_privileged(case: Case, _difference: Difference) -> bool:
+    return "privileged" in case.container["securityContext"]
+
+
+def _is_missing_host_device(case: Case, difference: Difference) -> bool:
+    return _is_privileged(case, difference) and difference.ours is None
+
+
+def _is_image_volume(case: Case, difference: Difference) -> bool:
+    return difference.key.split()[-1] in case.image_config.get("Volumes", ())
+
+
+def _has_only_what_the_host_lacks(_case: Case, difference: Difference) -> bool:
+    of_host = sum(1 << number for number in capabilities.bounding_set())
+    return int(difference.ours, 16) & of_host == int(difference.reference, 16)
+
+
+def _is_our_soft_limit(_case: Case, difference: Difference) -> bool:
+    """The reference has the soft limits of whoever runs the comparison."""
+    fixed = {resource.RLIMIT_STACK: 8 << 20, resource.RLIMIT_CORE: 0, resource.RLIMIT_NOFILE: 65536}
+    kind = int(difference.key.split()[-1])
+    hard = int(difference.reference.split()[1])
+    soft = fixed.get(kind, hard)
+    if hard != resource.RLIM_INFINITY:
+        soft = min(soft, hard)
+    return difference.ours == f"{soft} {hard}"
+
+
+def _calls(*names: str) -> str:
+    library = ctypes.CDLL(LIBRARY)
+    return "|".join(str(library.seccomp_syscall_resolve_name(name.encode())) for name in names)
+
+
+@cache
+def _of_old_containerd() -> tuple[Rule, ...]:
+    """Return where containerd 1 differs from today's, which we follow."""
+    if not re.search(r" v?1\.", subprocess.check_output(["containerd", "--version"], text=True)):
+        return ()
+    now_allowed = _calls("name_to_handle_at", "process_vm_readv", "process_vm_writev")
+    now_denied = _calls(
+        "io_uring_setup", "io_uring_enter", "io_uring_register", "set_mempolicy_home_node"
+    )
+    refused = _ours_is("Operation not permitted")
+    return (
+        Rule(f"seccomp ({now_allowed}) 0", _ours_is(None)),
+        Rule(f"seccomp ({now_denied}) 0", refused),
+        Rule(f"seccomp {_calls('socket')} (0x26|0x28)", refused),  # AF_ALG and AF_VSOCK
+        Rule("mount ro /sys", _is_privileged),  # its sandbox made the whole sysfs read-only
+    )
+
+
+DEVICES = "/dev/(null|zero|full|random|urandom|tty)"
+EVERYWHERE = (
+    # Each cluster has its own Service network.
+    Rule("env KUBERNETES_(SERVICE_HOST|PORT|PORT_443_TCP|PORT_443_TCP_ADDR)"),
+    # docs/runtimes.md, "The process runtime"
+    Rule(r"limit \d+", _is_our_soft_limit),
+    Rule("mount nodev .*", _ours_is("1")),
+    Rule(rf"mount \w+ {DEVICES}"),
+    Rule("mount type .*", _is_image_volume),
+)
+WITHOUT_ROOT = (
+    # A privileged container has all capabilities, though only in its namespace, and no devices.
+    Rule(r"capget \w+|status Cap(Prm|Eff|Bnd)", _has_only_what_the_host_lacks),
+    Rule("(mode|owner) /dev/.*", _is_missing_host_device),
+)
+BY_MODE = {
+    "root": (),
+    # docs/rootless.md, "Differences from a root cluster"
+    "rootless": (
+        *WITHOUT_ROOT,
+        Rule(f"owner (/proc|/sys|{DEVICES}|/mnt/random)", _ours_is("65534:65534")),
+        Rule(r"mount \w+ /proc/(interrupts|kcore|keys|latency_stats|timer_list)"),  # /dev/null
+        Rule("mode .*/serviceaccount/token", _ours_is("100644")),
+        Rule("read .*/serviceaccount/token", _ours_is("ok")),
+    ),
+    # docs/unprivileged.md
+    "traced": (
+        *WITHOUT_ROOT,
+        Rule("is PID 1"),
+        Rule("status Seccomp", _ours_is("2")),
+        Rule("clone3", _ours_is("Function not implemented")),
+        Rule(r"mount \w+ /(proc|sys|dev)(/.*)?|size /dev.*|\w+ /dev/(console|core|mqueue|ptmx)"),
+        Rule("mount (type|nodev|nosuid|noexec) .*"),
+        Rule("mount ro .*", _is_image_volume),
+    ),
+}
