@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import signal
 from contextlib import suppress
 
@@ -21,7 +22,8 @@ def number_of(name: str) -> int:
     if not name:
         return signal.SIGTERM
     short_name = name.upper().removeprefix("SIG")
-    base, _, offset = short_name.partition("+")
+    base = re.split("[+-]", short_name)[0]
+    offset = short_name.removeprefix(base)
     try:
         return signal.Signals[f"SIG{base}"] + int(offset or 0)
     except KeyError as error:

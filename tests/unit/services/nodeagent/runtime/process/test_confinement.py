@@ -81,7 +81,8 @@ def test_user_namespace_uid_ranges_do_not_overlap() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "number"), [("", 15), ("SIGINT", 2), ("quit", 3), ("9", 9), ("SIGRTMIN+3", 37)]
+    ("name", "number"),
+    [("", 15), ("SIGINT", 2), ("quit", 3), ("9", 9), ("SIGRTMIN+3", 37), ("SIGRTMAX-1", 63)],
 )
 def test_stop_signal_is_parsed_by_name_or_number(name: str, number: int) -> None:
     assert number_of(name) == number
