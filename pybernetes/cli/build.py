@@ -17,7 +17,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from .arguments import Commands, data_dir, existing
 
 if TYPE_CHECKING:
-    from pybernetes.engine.builder.builder import Request
+    from pybernetes.engine.builder.workspace import Request
 
 FILE_BYTES_MAX = 1 << 20
 """The limit of a Dockerfile, a .dockerignore and a secret."""
@@ -91,9 +91,9 @@ def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Pat
 
 
 def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Request":
-    from pybernetes.engine.builder.builder import Request
     from pybernetes.engine.builder.core.dockerfile import decode_lines, parse
     from pybernetes.engine.builder.core.patterns import IgnoreRules
+    from pybernetes.engine.builder.workspace import Request
 
     candidates = (Path(f"{file}.dockerignore"), context / ".dockerignore")
     ignore_file = next(filter(os.path.exists, candidates), None)
@@ -107,7 +107,9 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
         ignored=ignored,
         hidden=(data_dirs.home(), data_dir(arguments)),
         target=arguments.target,
-        arguments={k: v if has else os.environ[k] for k, has, v in given if has or k in os.environ},
+        build_args={
+            k: v if has else os.environ[k] for k, has, v in given if has or k in os.environ
+        },
         secrets=dict(_secrets(arguments.secret)),
         uses_cache=not arguments.no_cache,
     )

@@ -1,4 +1,4 @@
-"""Builds an image for a cluster or an archive: chooses how RUN is isolated, and delivers the image.
+"""Builds an image, and delivers it to a cluster or into an archive.
 
 It may move this process into new namespaces, so only a command's own process calls it.
 """
@@ -8,42 +8,47 @@ import glob
 import os
 import stat
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
-from functools import partial
+from contextlib import AbstractAsyncContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 
-from pybernetes.cluster import data_dirs, host_isolation
+from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.engine.builder.bases import Sources
-from pybernetes.engine.builder.builder import Request, build
-from pybernetes.engine.builder.cache import Cache
-from pybernetes.engine.host import (
-    container_files,
-    directory_locks,
-    privileges,
-    restrictions,
-    user_namespace,
-)
-from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
+from pybernetes.engine.builder.bases import ImageSources
+from pybernetes.engine.builder.builder import build
+from pybernetes.engine.builder.cache import BuildCache
+from pybernetes.engine.builder.progress import Progress
+from pybernetes.engine.builder.workspace import Request
+from pybernetes.engine.host import container_files, directory_locks
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.images import location
 from pybernetes.engine.images.export import export
-from pybernetes.engine.images.layer_store import LayerStore, is_machine_root
-from pybernetes.engine.images.store import Store, UnpackingStore
-from pybernetes.engine.spec import ROOT, TRACED, USER, Mode
-from pybernetes.linux import mounting, namespaces, ownership_records, users
-from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
-from pybernetes.services.nodeagent.core.images.sources import mirrors
+from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.engine.images.store import StoredImage, UnpackingStore
+from pybernetes.engine.spec import Mode
+from pybernetes.linux import ownership_records
+from pybernetes.primitives.dataclass import dataclass
 
 from . import images
+from .build_isolation import enter_isolation
+from .build_sources import open_image_sources
 
-WITHOUT_FULL = Restriction("a rootless cluster has only one user ID without --full", USE_FULL)
-UNMAPPED = Restriction(
-    "newuidmap cannot map subordinate IDs for this user", "check /etc/subuid and /etc/subgid"
-)
-PRIVATE = ownership_records.Ownership(0, 0, stat.S_IFDIR | 0o700)
-PREFIX = "pybernetes-build-"
+TEMPORARY_PREFIX = "pybernetes-build-"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Builder:
+    """What a build needs besides its request, once this process has entered its namespaces."""
+
+    sources: ImageSources
+    store: UnpackingStore
+    mode: Mode
+    progress: Progress
+
+    def build(self, request: Request) -> AbstractAsyncContextManager[StoredImage]:
+        return build(
+            request, sources=self.sources, store=self.store, mode=self.mode, progress=self.progress
+        )
 
 
 def build_for_cluster(
@@ -56,24 +61,14 @@ def build_for_cluster(
 ) -> None:
     """Build an image, and give it to a cluster's nodes. Raises BuildError and ClusterError."""
     runtime = images.require_images(spec)
-    if runtime != "process":
+    if runtime == "process":
+        with _prepare_builder(spec, report, always_pull=always_pull) as builder:
+            asyncio.run(_build_into_store(builder, request, names))
+    else:
         with temporary() as directory:
             archive = directory / "image.tar"
             build_archive(request, names, spec, archive, report, always_pull=always_pull)
             images.load_image(spec, str(archive), "")
-        return
-
-    async def run(sources: Sources, store: UnpackingStore, mode: Mode) -> None:
-        assert sources.cluster is not None
-        async with build(request, sources, store, mode, report) as image:
-            store.layers.flush()  # or a reboot could discard it, after it has taken the names
-            sources.cluster.add(image)
-            sources.cluster.tag(image, names)
-        sources.cluster.flush()
-        sources.cluster.remove_nameless()
-
-    with _prepared(spec, always_pull=always_pull) as prepared:
-        asyncio.run(run(*prepared))
 
 
 def build_archive(
@@ -85,118 +80,113 @@ def build_archive(
     *,
     always_pull: bool,
 ) -> None:
-    """Build an image into a file; a cluster only provides base images. Raises as above."""
+    """Build an image into a file. Raises BuildError and ClusterError.
+
+    The cluster only provides base images. After a failure, the previous file is still there.
+    """
+    for leftover in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):  # of a killed build
+        leftover.unlink(missing_ok=True)
     unfinished = path.with_name(f".{path.name}.{os.getpid()}.partial")
-    for left in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):  # by a killed build
-        left.unlink(missing_ok=True)
-
-    async def run(sources: Sources, store: UnpackingStore, mode: Mode) -> None:
-        async with build(request, sources, store, mode, report) as image:
-            with unfinished.open("wb") as file:
-                await export(store, image, names, file)
-        unfinished.rename(path)
-        store.layers.flush()
-
     try:
-        with _prepared(spec, always_pull=always_pull) as prepared:
-            asyncio.run(run(*prepared))
+        with _prepare_builder(spec, report, always_pull=always_pull) as builder:
+            asyncio.run(_build_into_file(builder, request, names, unfinished))
+            unfinished.rename(path)
+            builder.store.layers.flush()
     finally:
         unfinished.unlink(missing_ok=True)
 
 
+async def _build_into_store(builder: _Builder, request: Request, names: Sequence[str]) -> None:
+    cluster_store = builder.sources.cluster
+    assert cluster_store is not None
+    async with builder.build(request) as image:
+        # First, or a reboot could discard the image after it has taken the previous one's names.
+        builder.store.layers.flush()
+        cluster_store.add(image)
+        cluster_store.tag(image, names)
+    cluster_store.flush()
+    cluster_store.remove_nameless()
+
+
+async def _build_into_file(
+    builder: _Builder, request: Request, names: Sequence[str], path: Path
+) -> None:
+    async with builder.build(request) as image:
+        with path.open("wb") as file:
+            await export(builder.store, image, names, file)
+
+
 @contextmanager
-def _prepared(
-    spec: ClusterSpec | None, *, always_pull: bool
-) -> Iterator[tuple[Sources, UnpackingStore, Mode]]:
+def _prepare_builder(
+    spec: ClusterSpec | None, report: Callable[[str], None], *, always_pull: bool
+) -> Iterator[_Builder]:
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
-    is_in_docker = spec is not None and data_dirs.is_in_docker(spec.data_dir)
-    runtime = "docker" if is_in_docker else images.runtime_of(spec) if spec else ""
-    sources = replace(_registries(spec), always_pull=always_pull)
-    shared = location.for_builds() or (spec.image_store if spec and not is_in_docker else None)
-    if spec and runtime == "process":
-        (store := Store(spec.image_store)).open()
-        sources = replace(sources, cluster=store)
-    elif spec and runtime in ("docker", "cri"):
-        sources = replace(sources, runtime=partial(images.saved_by_runtime, spec, runtime))
-    mode, owners = _enter(spec if sources.cluster else None)
-    with ExitStack() as stack:
+    # Directories are chosen first, while this process still has the user's own IDs.
+    cache_directory = _lasting_cache_directory(spec)
+    sources = open_image_sources(spec, always_pull=always_pull)
+    isolation = enter_isolation(spec if sources.cluster else None)
+    with ExitStack() as cleanup:
         if sources.cluster:
-            cache = Cache(sources.cluster.layers)
+            layers = sources.cluster.layers  # so the nodes get the image without a copy
+        elif cache_directory:
+            layers = LayerStore(cache_directory)
         else:
-            cache = Cache(LayerStore(shared or stack.enter_context(temporary())))
-        cache.open()
-        if mode.is_traced and not ownership_records.write(cache.path / "steps", PRIVATE):
-            raise ClusterError(
-                f"the file system of {cache.layers.path} cannot record owners, because it has no"
-                f" extended attributes; choose another directory with {location.VARIABLE}"
-            )
-        cache.layers.flush()  # the layers of a failed build expire only then
-        store = UnpackingStore(cache.path, owners, borrowed_layers=cache.layers)
-        store.tidy()  # first, since a killed build or an old cache may have filled the disk
-        cache.trim_records()
-        yield sources, store, mode
+            layers = LayerStore(cleanup.enter_context(temporary()))
+        store = _open_cache(layers, isolation.owners)
+        yield _Builder(sources=sources, store=store, mode=isolation.mode, progress=Progress(report))
+
+
+def _lasting_cache_directory(spec: ClusterSpec | None) -> Path | None:
+    """Return the layer store of a build that is not for the process runtime, if it can have one."""
+    if shared := location.for_builds():
+        return shared
+    if spec and not data_dirs.is_in_docker(spec.data_dir):
+        return spec.image_store
+    return None
+
+
+def _open_cache(layers: LayerStore, owners: OwnerKeeping) -> UnpackingStore:
+    """Open the build cache and trim it; return the store that adds to it."""
+    cache = BuildCache(layers)
+    cache.open()
+    if owners.are_recorded:
+        _require_records(cache)
+    # Before the build, since a killed build or an old cache may have filled the disk.
+    layers.flush()  # the layers of a failed build can expire only after a flush
+    cache.base_images.tidy()
+    cache.trim_records()
+    return UnpackingStore(cache.path, owners, borrowed_layers=layers)
+
+
+def _require_records(cache: BuildCache) -> None:
+    trial_record = ownership_records.Ownership(uid=0, gid=0, mode=stat.S_IFDIR | stat.S_IRWXU)
+    if not ownership_records.write(cache.steps_directory, trial_record):
+        raise ClusterError(
+            f"the file system of {cache.layers.path} cannot record owners, because it has no"
+            f" extended attributes; choose another directory with {location.VARIABLE}"
+        )
 
 
 @contextmanager
 def temporary() -> Iterator[Path]:
     """Yield a temporary directory, after removing those that killed builds have left."""
-    for left in Path(gettempdir()).glob(f"{PREFIX}*"):
+    for leftover in Path(gettempdir()).glob(f"{TEMPORARY_PREFIX}*"):
         with suppress(FileNotFoundError):  # its build has just ended
-            if left.lstat().st_uid == os.geteuid() and os.listdir(left):  # a new one is empty
-                with directory_locks.locked(left, directory_locks.EXCLUSIVE) as lock:
-                    if lock is not None:
-                        container_files.remove(left)
-    with directory_locks.locked(
-        path := Path(mkdtemp(prefix=PREFIX)), directory_locks.SHARED, wait=True
-    ):
+            _remove_if_abandoned(leftover)
+    path = Path(mkdtemp(prefix=TEMPORARY_PREFIX))
+    with directory_locks.locked(path, directory_locks.SHARED, wait=True):
         try:
             yield path
         finally:
             container_files.remove(path)
 
 
-def _enter(spec: ClusterSpec | None) -> tuple[Mode, OwnerKeeping]:
-    """Get the privileges that keep the owners of files; without them, those are recorded."""
-    if not privileges.is_root():
-        cause = restrictions.restriction(network=False) or host_isolation.user_id_restriction(spec)
-        cause = cause or (WITHOUT_FULL if spec and not spec.is_rootless_full else None)
-        if cause := cause or (None if namespaces.succeeds(_enter_users) else UNMAPPED):
-            if not restrictions.can_trace():
-                raise ClusterError(f"cannot build without ptrace, because {cause}")
-            return TRACED, OwnerKeeping(traced_because=cause)
-        _enter_users()
-    namespaces.unshare(namespaces.MOUNT)  # its mounts end with it
-    mounting.change("/", mounting.MS.REC | mounting.MS.SLAVE)
-    return ROOT if is_machine_root() else USER, REAL_OWNERS
-
-
-def _enter_users() -> None:
-    on_host = user_namespace.host_ids()
-    users.enter_own()
-    user_namespace.record_entry(on_host)
-    if not user_namespace.has_subordinate_ids():
-        raise OSError(UNMAPPED.cause)
-
-
-def _registries(spec: ClusterSpec | None) -> Sources:
-    """Return the settings with which a node pulls, and the logins of the cluster or the user."""
-    env = {**os.environ, **(spec.environment if spec else {})}
-    mirror_hosts, insecure = (
-        [*filter(None, env.get(f"PYBERNETES_NODEAGENT_{name}", "").split(","))]
-        for name in ("REGISTRY_MIRRORS", "INSECURE_REGISTRIES")
-    )
-    of_kind = (
-        spec.kind_nodes[0].get("registries", ((), ())) if spec and spec.kind_nodes else ((), ())
-    )
-    own = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"), "config.json")
-    login = Path(spec.docker_login) if spec and spec.docker_login else own
-    try:
-        pairs = mirrors([*mirror_hosts, *of_kind[0]])
-    except ValueError as error:
-        raise ClusterError(str(error)) from error
-    return Sources(
-        insecure=[*insecure, *of_kind[1]],
-        mirrors=pairs,
-        docker_login=login if os.path.exists(login) else None,
-    )
+def _remove_if_abandoned(directory: Path) -> None:
+    if directory.lstat().st_uid != os.geteuid():
+        return
+    if not os.listdir(directory):  # it may be so new that its build has not locked it yet
+        return
+    with directory_locks.locked(directory, directory_locks.EXCLUSIVE) as lock:
+        if lock is not None:
+            container_files.remove(directory)

@@ -12,7 +12,7 @@ from pathlib import Path
 from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.engine.builder.cache import Cache
+from pybernetes.engine.builder.cache import BuildCache
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import DIGEST, parse
 from pybernetes.engine.images import load, location
@@ -109,7 +109,7 @@ def space_of(spec: ClusterSpec) -> Space:
 def _space(store: Store) -> Space:
     sizes, referenced = store.layers.sizes()
     own = {layer for each in store.images() for layer in each.image.layers}
-    mounts = sum(Cache(store.layers).mount_sizes().values())
+    mounts = sum(BuildCache(store.layers).mounts.sizes().values())
     built = store.layers.of_builds() - referenced
     groups = (own, {*sizes} - referenced - built, built)
     used, unused, cached = (sum(sizes.get(each, 0) for each in names) for names in groups)
@@ -159,8 +159,8 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
     mounts = 0
     for each in stores.values():
         each.sweep(keep_bytes=0)
-        mounts += Cache(each).trim_mounts(keep_bytes=0)
-        Cache(each).trim_records(steps_max=0)
+        mounts += BuildCache(each).mounts.trim(keep_bytes=0)
+        BuildCache(each).trim_records(steps_max=0)
     return mounts + sum(
         size
         for each, sizes in before
@@ -190,7 +190,7 @@ def _store_of(spec: ClusterSpec) -> Store:
     """Return the store of a cluster that uses the process runtime. Raises ClusterError."""
     runtime = runtime_of(spec)
     if runtime != "process":
-        cache = Cache(LayerStore(location.for_builds() or spec.image_store))
+        cache = BuildCache(LayerStore(location.for_builds() or spec.image_store))
         size_mb = _space(cache.base_images).build_cache_bytes / 1e6 if cache.path.exists() else 0
         note = f". The build cache has {size_mb:.1f} MB, which `pybernetes images prune` frees"
         raise ClusterError(

@@ -1,8 +1,13 @@
-"""Finds the image that FROM or --from names: in the cluster, in the cache, or in its registry."""
+"""Finds the image that FROM or --from names, in the first of these places that has it.
+
+1. An image that was loaded or built for the cluster, or any image of its Docker or containerd.
+2. An image that an earlier build has pulled.
+3. An image that a node has pulled. It comes later, because it may be older than a `build --pull`.
+4. The registry's image.
+"""
 
 import platform
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,106 +16,138 @@ from pybernetes.formats.platforms import go_architecture
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
+from ..core import references
 from ..core.logins import Login
 from ..core.manifests import ImageError
-from ..core.references import Reference, parse
+from ..core.references import Reference
 from ..images import archives
 from ..images.layer_store import is_recorded
 from ..images.layers import ensure_real
-from ..images.store import DamagedImage, Store, StoredImage, UnpackingStore
+from ..images.store import DamagedImage, Store, StoredImage
+from .workspace import Workspace
 
-Saved = tuple[str, Callable[[Path], object]]
-"""The ID of an image, and a function that writes it as an archive."""
+SaveArchive = Callable[[Path], object]
+"""Writes an image of Docker or containerd to a file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Sources:
+class ImageSources:
     """Where base images come from."""
 
     cluster: Store | None = None
-    runtime: Callable[[str], Saved | None] | None = None
-    """Looks up an image in the cluster's Docker or containerd."""
+    """The images of a cluster on the process runtime."""
+    find_in_runtime: Callable[[str], tuple[str, SaveArchive] | None] | None = None
+    """Looks up a name in the cluster's Docker or containerd; the result starts with the ID."""
     always_pull: bool = False
-    insecure: Sequence[str] = ()
+    insecure_registries: Sequence[str] = ()
     mirrors: Sequence[tuple[str, str]] = ()
+    """Pairs of a registry and the host of its mirror."""
     docker_login: Path | None = None
+    """Docker's config.json."""
 
 
-@dataclass(frozen=True, slots=True)
-class Bases:
-    """The base images of one build, whose layers stay locked until `locks` is closed."""
+class BaseImages:
+    """The base images of one build."""
 
-    sources: Sources
-    store: UnpackingStore
-    locks: ExitStack
-    say: Callable[[str], None]
+    def __init__(self, workspace: Workspace, sources: ImageSources) -> None:
+        self._sources = sources
+        self._store = workspace.store
+        self._locks = workspace.layer_locks
+        self._progress = workspace.progress
 
-    async def find(self, name: str) -> StoredImage:
-        """Raises ValueError and ImageError."""
+    async def acquire(self, name: str) -> StoredImage:
+        """Return an image whose layers stay locked. Raises ValueError and ImageError."""
         try:
-            reference = parse(name)
-            image = None if self.sources.always_pull else await self._present(str(reference))
-            while image is None:
-                image = await self._held(await self._pull(reference))
+            image = await self._lock_or_pull(references.parse(name))
         except (ValueError, ImageError) as error:
             raise ImageError(f"{name or 'the empty image name'}: {error}") from error
-        ours = go_architecture(platform.machine())
-        if (theirs := fields(image.document).get("architecture") or ours) != ours:
-            raise ImageError(f"{name} is for {theirs}, and other architectures are not supported")
-        if is_recorded(self.store.layer(image.layers[0])) and not self.store.owners.are_recorded:
-            return replace(image, layers=await ensure_real(self.store, image.layers, self.locks))
-        if any(self.store.is_outdated(each) for each in image.layers):
-            self.say(
+        _check_architecture(name, image)
+        has_records = is_recorded(self._store.layer(image.layers[0]))
+        if has_records and not self._store.owners.are_recorded:  # it was loaded for the tracer
+            return replace(image, layers=await ensure_real(self._store, image.layers, self._locks))
+        if any(self._store.is_outdated(layer) for layer in image.layers):
+            self._progress.show(
                 f"warning: {name} was not loaded by this kind of build, and may lack its owners"
             )
         return image
 
-    async def _present(self, name: str) -> StoredImage | None:
-        """Prefer what the cluster has loaded or built. Its pulled images may predate --pull."""
-        own = self.sources.cluster.find(name) if self.sources.cluster else None
-        if own and not own.digest:
-            if await self._held(own) is None:  # the registry may have another image of that name
-                raise ImageError("its layers are damaged; load or build it again")
-            return own
-        if self.sources.runtime and (saved := await in_thread(self.sources.runtime, name)):
-            return await self._imported(*saved)
-        return await self._current(self.store.find(name)) or await self._current(own)
-
-    async def _current(self, image: StoredImage | None) -> StoredImage | None:
-        return (
-            await self._held(image)
-            if image and not self.store.is_outdated(image.layers[0])
-            else None
-        )
-
-    async def _held(self, image: StoredImage | None) -> StoredImage | None:
-        if image is None:
-            return None
-        with suppress(DamagedImage):
-            if await in_thread(self.store.hold_all, image, self.locks):
-                self.store.use(image)
+    async def _lock_or_pull(self, reference: Reference) -> StoredImage:
+        if not self._sources.always_pull and (image := await self._lock_local(str(reference))):
+            return image
+        while True:  # a prune may remove the layers before they are locked again
+            image = await self._pull(reference)
+            if await self._lock_layers(image):
                 return image
+
+    async def _lock_local(self, name: str) -> StoredImage | None:
+        """Return a locked image that this machine has already."""
+        cluster_image = self._sources.cluster.find(name) if self._sources.cluster else None
+        if cluster_image and not cluster_image.digest:  # loaded or built
+            if not await self._lock_layers(cluster_image):
+                # No pull follows, because the registry may have another image of that name.
+                raise ImageError("its layers are damaged; load or build it again")
+            return cluster_image
+        find_in_runtime = self._sources.find_in_runtime
+        if find_in_runtime and (runtime_image := await in_thread(find_in_runtime, name)):
+            image_id, save_archive = runtime_image
+            return await self._import_from_runtime(image_id, save_archive)
+        for pulled in (self._store.find(name), cluster_image):
+            if pulled and await self._lock_unless_outdated(pulled):
+                return pulled
         return None
 
-    async def _imported(self, id: str, save: Callable[[Path], object]) -> StoredImage | None:
-        name = str(parse(f"imported:{id.partition(':')[2]}"))
-        if image := await self._current(self.store.find(name)):
+    async def _lock_unless_outdated(self, image: StoredImage) -> bool:
+        return not self._store.is_outdated(image.layers[0]) and await self._lock_layers(image)
+
+    async def _lock_layers(self, image: StoredImage) -> bool:
+        """Lock an image's layers; return False if one is missing or damaged."""
+        try:
+            is_complete = await in_thread(self._store.hold_all, image, self._locks)
+        except DamagedImage:
+            return False
+        if is_complete:
+            self._store.use(image)
+        return is_complete
+
+    async def _import_from_runtime(
+        self, image_id: str, save_archive: SaveArchive
+    ) -> StoredImage | None:
+        """Return a locked copy of an image of Docker or containerd, which is cached by its ID."""
+        _algorithm, _, hex_digest = image_id.partition(":")
+        name = str(references.parse(f"imported:{hex_digest}"))
+        image = self._store.find(name)
+        if image and await self._lock_unless_outdated(image):
             return image
-        self.say("copying it from the cluster's runtime")
-        with self.store.layers.temporary() as (directory, _):
-            await in_thread(save, archive := directory / "image.tar")
-            await archives.load(self.store, archive, platform.machine(), name)
-        return await self._held(self.store.find(name))
+        self._progress.show("copying it from the cluster's runtime")
+        with self._store.layers.temporary() as (directory, _lock):
+            archive = directory / "image.tar"
+            await in_thread(save_archive, archive)
+            await archives.load(self._store, archive, platform.machine(), name)
+        image = self._store.find(name)
+        if image and await self._lock_layers(image):
+            return image
+        return None
 
     async def _pull(self, reference: Reference) -> StoredImage:
         from ..images.docker_login import DockerLogin
         from ..images.pull import Puller  # its HTTP client takes 100 ms to import
 
-        self.say(f"pulling {reference}")
+        self._progress.show(f"pulling {reference}")
         logins: Sequence[Login] = ()
-        if self.sources.docker_login:
-            logins, problem = await DockerLogin(self.sources.docker_login).find(reference)
+        if self._sources.docker_login:
+            logins, problem = await DockerLogin(self._sources.docker_login).find(reference)
             if problem:
-                self.say(f"warning: pulling without a login: {problem}")
-        puller = Puller(self.store, platform.machine(), self.sources.insecure, self.sources.mirrors)
+                self._progress.show(f"warning: pulling without a login: {problem}")
+        puller = Puller(
+            self._store,
+            platform.machine(),
+            insecure=self._sources.insecure_registries,
+            mirrors=self._sources.mirrors,
+        )
         return await puller.pull(reference, logins)
+
+
+def _check_architecture(name: str, image: StoredImage) -> None:
+    architecture = fields(image.document).get("architecture")
+    if architecture and architecture != go_architecture(platform.machine()):
+        raise ImageError(f"{name} is for {architecture}, and other architectures are not supported")

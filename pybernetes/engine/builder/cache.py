@@ -1,99 +1,119 @@
 """The build cache, in `builds/` of a layer store.
 
-- `steps/KEY.json`: the layer that a step has made
+- `steps/KEY.json`: a `CachedStep`; the file's mtime is the time of its last use
 - `images/`, `names/`: base images, as in a cluster's `Store`
-- `mounts/HASH/files/`: a cache mount; builds lock its parent while they use it
+- `mounts/`: cache mounts (`cache_mounts.py`)
 
-Its records keep no layer. The store removes the least recently used ones, as it does those of
+These records keep no layer. The store removes the least recently used layers, as it does those of
 deleted clusters, and a record without its layer is a miss. So no crash can damage the cache.
 """
 
 import hashlib
 import json
 import os
+from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from pybernetes.linux.files import names_in, replace_file
+from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
-from ..host import directory_locks, usage
-from ..images.layer_store import BUILDS, CACHE_BYTES_MAX, CachedLayer, LayerStore, surplus_layers
-from ..images.store import Store
+from ..images.layer_store import BUILDS, LayerStore
+from ..images.store import Store, UnpackingStore
+from .cache_mounts import CacheMounts
 
 STEPS_MAX = 2000
-"""How many steps are remembered; a sweep of the store reads them all."""
+"""How many steps are remembered; a sweep of the store may read them all."""
 
 
-def key_of(*parts: object) -> str:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CachedStep:
+    """The result of a step."""
+
+    layer: str
+    """The layer's name in the store."""
+    diff_id: str
+    size_bytes: int
+    created: str
+    """When the step was performed, in RFC 3339."""
+
+    @classmethod
+    def parse(cls, record: Mapping[str, Any]) -> Self:
+        return cls(
+            layer=record["layers"][0],
+            diff_id=record["diff_id"],
+            size_bytes=record["size"],
+            created=record["created"],
+        )
+
+    def format(self) -> bytes:
+        record = {
+            "layers": [self.layer],  # a list, because the store reads it like an image's record
+            "diff_id": self.diff_id,
+            "size": self.size_bytes,
+            "created": self.created,
+        }
+        return json.dumps(record).encode()
+
+
+def cache_key(*parts: object) -> str:
+    """Return a hash of the `repr` of these values."""
     return hashlib.sha256(ascii(parts).encode()).hexdigest()
 
 
-class Cache:
+def layer_kind(store: UnpackingStore) -> str:
+    """Return the part of a key that separates builds which keep owners in different ways."""
+    return store.layer_name(chain="")
+
+
+class BuildCache:
     """The steps, base images and cache mounts of all builds on a layer store."""
 
     def __init__(self, layers: LayerStore) -> None:
-        self.path = layers.path / BUILDS
         self.layers = layers
+        self.path = layers.path / BUILDS
+        self.steps_directory = self.path / "steps"
         self.base_images = Store(self.path, borrowed_layers=layers)
+        self.mounts = CacheMounts(self.path / "mounts", layers)
 
     def open(self) -> None:
+        """Create the directories."""
         self.layers.open()
-        for name in ("images", "names", "steps", "mounts"):
-            (self.path / name).mkdir(parents=True, exist_ok=True)
+        self.base_images.open()
+        self.steps_directory.mkdir(exist_ok=True)
+        self.mounts.path.mkdir(exist_ok=True)
 
-    def find_step(self, key: str, locks: ExitStack) -> dict[str, Any] | None:
-        """Return the record of a step, and lock its layer, if that is intact; this may be slow."""
-        if not (record := read_record(path := self.path / "steps" / f"{key}.json")):
+    def find_step(self, key: str, locks: ExitStack) -> CachedStep | None:
+        """Return a step whose layer is intact, and lock that layer; this may be slow."""
+        path = self._step_path(key)
+        record = read_record(path)
+        if not record:
             return None
-        if (lock := self.base_images.hold(name := record["layers"][0])) is None:
+        step = CachedStep.parse(record)
+        lock = self.base_images.hold(step.layer)
+        if lock is None:
             return None
         locks.callback(os.close, lock)
-        with suppress(FileNotFoundError):
+        with suppress(FileNotFoundError):  # another build has just trimmed the records
             os.utime(path)
-        self.layers.use(name)
-        return record if self.layers.check(name, lock) else None
+        self.layers.use(step.layer)
+        return step if self.layers.check(step.layer, lock) else None
 
-    def add_step(self, key: str, record: dict[str, Any]) -> None:
+    def add_step(self, key: str, step: CachedStep) -> None:
         with self.layers.exclusive():
-            replace_file(
-                self.path / "steps" / f"{key}.json", json.dumps(record).encode(), fsync=False
-            )
-
-    def mount(self, key: str) -> Path:
-        """Return the directory of a cache mount, whether or not it exists."""
-        return self.path / "mounts" / key
-
-    def mount_sizes(self) -> dict[str, int]:
-        """Return the size of each cache mount; this may be slow."""
-        sizes = {}
-        for name in names_in(self.path / "mounts"):
-            with suppress(FileNotFoundError):
-                sizes[name] = usage.of_directory(self.mount(name)).bytes
-        return sizes
-
-    def trim_mounts(self, keep_bytes: int = CACHE_BYTES_MAX) -> int:
-        """Remove the least recently used cache mounts, and return their size; this may be slow."""
-        mounts, sizes, freed = [], self.mount_sizes(), 0
-        for name, size in sizes.items():
-            with suppress(FileNotFoundError):
-                mounts.append(CachedLayer(name, size + 1, self.mount(name).stat().st_mtime))
-        for name in surplus_layers(mounts, keep_bytes):
-            with (
-                self.layers.temporary() as (trash, _),
-                directory_locks.locked(self.mount(name), directory_locks.EXCLUSIVE) as lock,
-            ):
-                if lock is not None:
-                    self.mount(name).rename(trash / name)
-                    freed += sizes[name]
-        return freed
+            replace_file(self._step_path(key), step.format(), fsync=False)
 
     def trim_records(self, steps_max: int = STEPS_MAX) -> None:
         """Forget the least recently used steps, and the base images that have lost a layer."""
         with self.layers.exclusive():
-            steps = [self.path / "steps" / each for each in names_in(self.path / "steps")]
-            if len(steps) > steps_max:
-                for path in sorted(steps, key=os.path.getmtime, reverse=True)[steps_max:]:
+            paths = [self.steps_directory / name for name in names_in(self.steps_directory)]
+            if len(paths) > steps_max:
+                newest_first = sorted(paths, key=os.path.getmtime, reverse=True)
+                for path in newest_first[steps_max:]:
                     path.unlink()
         self.base_images.forget_incomplete()
+
+    def _step_path(self, key: str) -> Path:
+        return self.steps_directory / f"{key}.json"

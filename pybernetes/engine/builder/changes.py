@@ -1,62 +1,125 @@
-"""Finds what a traced container has changed in its root, which is a full copy of its image."""
+"""Turns the files that a RUN's container has left into a layer.
+
+With namespaces they are the overlay's upper directory, which has only the changes. Under the tracer
+they are a full copy of the image, so they are compared with the image. In both, the engine has
+created mount points, which are no part of the step.
+"""
 
 import filecmp
 import os
 import stat
+from collections.abc import Iterable
+from pathlib import Path
 
 from pybernetes.linux import ownership_records
 from pybernetes.linux.xattrs import xattr_names
 
-from ..images.unpack import mark
-from ..layer_stack import WHITEOUT
-from .files import Tree
+from ..host import container_files
+from ..images.symlinks import parent_of
+from ..images.whiteouts import hide_with_marker
+from .file_trees import FileTree
+from .path_limits import check_depth, check_name
+
+KERNEL_DIRECTORIES = ("dev", "proc", "sys")
 
 
-def keep_changes(directory: str, image: Tree, path: str = "") -> bool:
-    """Turn a root into a layer: remove what is unchanged, and mark what was deleted.
-
-    Return whether anything is left.
-    """
-    before, times, is_changed = image.children(path), os.stat(directory), False
-    names = os.listdir(directory)
-    for name in names:
-        host, old = f"{directory}/{name}", before.get(name)
-        is_directory = stat.S_ISDIR((found := os.lstat(host)).st_mode)
-        if (
-            old is not None
-            and old.is_directory == is_directory
-            and not (is_directory and keep_changes(host, image, f"{path}/{name}"))
-            and _is_same(host, found, old.hosts[0])
-        ):
-            (os.rmdir if is_directory else os.unlink)(host)
-        else:
-            is_changed = True
-    for name in before.keys() - names:
-        mark(f"{directory}/{WHITEOUT}{name}")
-        is_changed = True
-    os.utime(directory, ns=(times.st_atime_ns, times.st_mtime_ns))
-    return is_changed
+def new_mount_points(targets: Iterable[str], image: FileTree) -> set[str]:
+    """Return the mount points and their directories that an image lacks. Raises ValueError."""
+    missing = set()
+    for target in targets:
+        path = image.resolve(target)
+        while image.get(path) is None:
+            missing.add(path)
+            path = parent_of(path)
+    return missing
 
 
-def _is_same(host: str, found: os.stat_result, original: str) -> bool:
-    if os.path.samestat(found, old := os.lstat(original)):  # the tracer copies before any change
+def reduce_to_layer(
+    root: Path, image: FileTree, *, mount_points: set[str], is_full_copy: bool
+) -> None:
+    """Leave in `root` only what the command has changed. Raises ValueError and OSError."""
+    real_root = os.path.realpath(root)
+    _check_paths(real_root, directory="")
+    for path in sorted(mount_points, reverse=True):  # a directory after its files
+        _remove_mount_point(real_root + path)
+    if is_full_copy:
+        _remove_unchanged(real_root, image, directory="")
+    for name in KERNEL_DIRECTORIES:
+        if os.path.lexists(root / name):
+            container_files.remove(root / name)
+
+
+def _check_paths(root: str, directory: str) -> None:
+    """Raise ValueError if a layer could not hold the files below a directory."""
+    check_depth(directory)
+    with os.scandir(root + directory) as entries:
+        for entry in entries:
+            path = f"{directory}/{entry.name}"
+            check_name(path)
+            if entry.is_dir(follow_symlinks=False):
+                _check_paths(root, path)
+
+
+def _remove_mount_point(host_path: str) -> None:
+    # The command may have replaced a directory by a symlink, which could lead to the host's files.
+    has_symlink = os.path.realpath(host_path) != host_path
+    if has_symlink or not os.path.lexists(host_path):
+        return
+    if not os.path.isdir(host_path):
+        os.unlink(host_path)
+    elif not os.listdir(host_path):  # otherwise the command has put files there
+        os.rmdir(host_path)
+
+
+def _remove_unchanged(root: str, image: FileTree, directory: str) -> None:
+    """Remove the files below a directory that equal the image's, and mark the deleted ones."""
+    host_directory = root + directory
+    before = os.stat(host_directory)
+    originals = image.children(directory)
+    names = set(os.listdir(host_directory))
+    for name in names & originals.keys():
+        copy = f"{host_directory}/{name}"
+        original = originals[name]
+        status = os.lstat(copy)
+        if stat.S_ISDIR(status.st_mode) != original.is_directory:
+            continue
+        if original.is_directory:
+            _remove_unchanged(root, image, f"{directory}/{name}")
+            if not os.listdir(copy) and _is_same_directory(copy, status, original.host_path):
+                os.rmdir(copy)
+        elif _is_same_file(copy, status, original.host_path):
+            os.unlink(copy)
+    for name in originals.keys() - names:
+        hide_with_marker(f"{host_directory}/{name}")
+    os.utime(host_directory, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def _is_same_directory(copy: str, status: os.stat_result, original: str) -> bool:
+    """Compare owner and mode. The tracer's copy has no other xattrs, and is open to its owner."""
+    original_mode = os.lstat(original).st_mode
+    record = ownership_records.read(copy, status.st_mode)
+    original_record = ownership_records.read(original, original_mode)
+    return record == original_record and status.st_mode == original_mode | stat.S_IRWXU
+
+
+def _is_same_file(copy: str, status: os.stat_result, original: str) -> bool:
+    original_status = os.lstat(original)
+    if os.path.samestat(status, original_status):
+        return True  # the tracer replaces a hard link into a layer before any change
+    if status.st_mode != original_status.st_mode:
+        return False
+    if stat.S_ISLNK(status.st_mode):
+        return os.readlink(copy) == os.readlink(original)
+    if not stat.S_ISREG(status.st_mode):
         return True
-    if stat.S_ISLNK(found.st_mode):
-        return stat.S_ISLNK(old.st_mode) and os.readlink(host) == os.readlink(original)
-    if stat.S_ISDIR(found.st_mode):  # its copy has no other xattrs, and the owner may write to it
-        records = {
-            ownership_records.read(x, y.st_mode) for x, y in ((host, found), (original, old))
-        }
-        return len(records) == 1 and found.st_mode == old.st_mode | stat.S_IRWXU
-    if found.st_mode != old.st_mode or not stat.S_ISREG(found.st_mode):
-        return found.st_mode == old.st_mode
+    if status.st_nlink > 1:
+        return False  # a new hard link needs its file in the same layer
     return (
-        found.st_nlink == 1  # or its new name would not be a link to it
-        and found.st_mtime_ns == old.st_mtime_ns
-        and _xattrs(host) == _xattrs(original)
-        and filecmp.cmp(host, original, shallow=False)
+        status.st_mtime_ns == original_status.st_mtime_ns
+        and _read_xattrs(copy) == _read_xattrs(original)
+        and filecmp.cmp(copy, original, shallow=False)
     )
 
 
-def _xattrs(path: str) -> dict[str, bytes]:
+def _read_xattrs(path: str) -> dict[str, bytes]:
     return {name: os.getxattr(path, name) for name in xattr_names(path)}

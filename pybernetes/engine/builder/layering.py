@@ -1,180 +1,240 @@
-"""Gives a stage the layer of its next step: from the cache, or by performing the step."""
+"""Gives a stage the layer of its next step: from the cache, or by performing the step.
+
+A step that reads the context reads it twice: once for the digest that is looked up, and after a
+miss once more for the layer. The user may edit a file in between, so the layer is stored under the
+digest of the second pass.
+"""
 
 import os
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
-from ..core.manifests import Blob, check_layer_count, digest_of
+from ..core.manifests import check_layer_count, digest_of
 from ..images import layers
 from ..images.pack import pack_layer
-from ..images.store import EMPTY_LAYER, UnpackingStore
-from .cache import Cache, key_of
-from .copying import Copier
+from ..images.store import EMPTY_LAYER
+from .cache import CachedStep, cache_key, layer_kind
+from .copying import tar_of_path, tar_of_step
 from .core.mounts import RunMount
-from .core.steps import Copy, Run
-from .files import Tree, of_layers, resolve
-from .running import Runner
+from .core.steps import Copy, Run, Step
+from .file_trees import FileTree, image_tree
+from .layer_tar import LayerTar
+from .running import fit_for_overlay, run_step
+from .workspace import Workspace
 
-Record = dict[str, Any]
-"""What the cache keeps of a step: its `layers`, `diff_id`, `size` and `created`."""
-BOUND = "/source"
-FORMAT = 1
+BIND_COPY = "source"
+"""The name of the file or directory that a bind mount shows, in the directory of its copy."""
+KEY_VERSION = 1
 """A part of every key. Raise it when a step would make another layer than it has so far."""
-
-
-@dataclass(frozen=True, slots=True)
-class Files:
-    """The layers of an image or a stage."""
-
-    names: tuple[str, ...] = ()
-    """Topmost first."""
-    diff_ids: tuple[str, ...] = ()
-    """Base layer first."""
-    size_bytes: int = 0
-
-    def with_layer(self, record: Record) -> "Files":
-        """Raises ImageError if there are too many."""
-        check_layer_count(len(self.names) + 1)
-        names = (*record["layers"], *self.names)
-        return Files(names, (*self.diff_ids, record["diff_id"]), self.size_bytes + record["size"])
+RANDOM_ID_BYTES = 32
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Layering:
-    """Makes the layers of one build, which stay locked until `locks` is closed.
+class RootFs:
+    """The layers of an image or a stage."""
 
-    Methods take the files below the step, and those of each --from by its value.
+    layers: tuple[str, ...] = ()
+    """The layers' names in the store, topmost first."""
+    diff_ids: tuple[str, ...] = ()
+    """The layers' digests, lowest first."""
+    size_bytes: int = 0
+
+    @property
+    def mountable_layers(self) -> tuple[str, ...]:
+        """The names, of which overlayfs needs at least one."""
+        return self.layers or (EMPTY_LAYER,)
+
+    def with_step(self, step: CachedStep) -> "RootFs":
+        """Return these layers with a step's on top. Raises ImageError if they are too many."""
+        check_layer_count(len(self.layers) + 1)
+        return RootFs(
+            layers=(step.layer, *self.layers),
+            diff_ids=(*self.diff_ids, step.diff_id),
+            size_bytes=self.size_bytes + step.size_bytes,
+        )
+
+
+async def ensure_layer(
+    workspace: Workspace, step: Step, *, below: RootFs, origins: Mapping[str, RootFs]
+) -> CachedStep | None:
+    """Return a step's locked layer; None for a WORKDIR whose directory exists.
+
+    `origins` has the layers of each name in `step.origins`. Raises ValueError, OSError, ImageError
+    and StartError.
     """
+    maker = _LayerMaker(workspace, below, origins)
+    if isinstance(step, Copy):
+        return await maker.copy(step)
+    return await maker.run(step)
 
-    cache: Cache
-    store: UnpackingStore
-    context: Callable[[], Tree]
-    """Lists it anew, because the user may edit it during a slow step."""
-    runner: Runner
-    locks: ExitStack
-    uses_cache: bool
-    say: Callable[[str], None]
 
-    async def copy(self, step: Copy, below: Files, origins: Mapping[str, Files]) -> Record | None:
-        """Return None if WORKDIR finds its directory."""
-        origin, image = origins.get(step.origin), self._tree(below)
-        if not (step.sources or step.urls or step.texts):
-            existing = image.get(resolve(step.destination, image.get))
+class _LayerMaker:
+    """Finds or makes one layer on top of `below`."""
+
+    def __init__(self, workspace: Workspace, below: RootFs, origins: Mapping[str, RootFs]) -> None:
+        self._workspace = workspace
+        self._store = workspace.store
+        self._cache = workspace.cache
+        self._below = below
+        self._origins = origins
+
+    # --- COPY, ADD and WORKDIR ----------------------------------------------------------------
+
+    async def copy(self, step: Copy) -> CachedStep | None:
+        image = self._tree_of(self._below)
+        if step.is_workdir:
+            existing = image.follow(step.destination)
             if existing and existing.is_directory:
                 return None
-        # If the arguments identify the sources, a hit need not read them.
-        is_known = bool(step.checksum) if step.urls else bool(origin or not step.sources)
-        known_key = self._key(below, step, origin and origin.names)
-        if is_known and (record := await self._find(known_key)):
-            return record
-        with ExitStack() as stack:
-            downloads = await self._download(step, stack)
-            source = self._tree(origin) if origin else self.context()
-            digest = await self._digest(Copier(step, source, image, downloads))
-            if not (record := await self._find(self._key(below, digest))):
-                copier = Copier(step, source, image, downloads)
-                record = await self._create(copier.tar(), below)
-                self.cache.add_step(
-                    self._key(below, copier.digest), record
-                )  # a file may have changed
-        if is_known:
-            self.cache.add_step(known_key, record)
-        return record
+        if not _arguments_determine_content(step):
+            return await self._copy_by_content(step, image)
+        # Such a step gets a second key, with which a hit reads and downloads nothing.
+        origin_layers = self._origins[step.origin].layers if step.origin else None
+        key = self._key(step, origin_layers)
+        if cached := await self._find(key):
+            return cached
+        result = await self._copy_by_content(step, image)
+        self._cache.add_step(key, result)
+        return result
 
-    async def run(self, step: Run, below: Files, origins: Mapping[str, Files]) -> Record:
-        binds = [each for each in step.mounts if each.type == "bind"]
+    async def _copy_by_content(self, step: Copy, image: FileTree) -> CachedStep:
+        with ExitStack() as cleanup:
+            downloads = {url: await self._download(url, step, cleanup) for url in step.urls}
+            origin = self._tree_of_origin(step.origin)
+            new_pass = partial(tar_of_step, step, origin=origin, image=image, downloads=downloads)
+            digest = await self._digest_for_lookup(new_pass())
+            if cached := await self._find(self._key(digest)):
+                return cached
+            tar = new_pass()
+            result = await self._store_tar(tar.pieces())
+        self._cache.add_step(self._key(tar.digest), result)
+        return result
 
-        def copier_of(mount: RunMount) -> Copier:
-            source = self._tree(origins[mount.origin]) if mount.origin else self.context()
-            return Copier(
-                Copy(destination=BOUND),
-                source,
-                of_layers((), self.store.owners),
-                whole=mount.source or "/",
+    async def _download(self, url: str, step: Copy, cleanup: ExitStack) -> Path:
+        from .download import download  # its HTTP client takes 100 ms to import
+
+        directory, _lock = cleanup.enter_context(self._store.layers.temporary())
+        path = directory / "download"
+        await download(url, path, step.checksum)
+        return path
+
+    # --- RUN ----------------------------------------------------------------------------------
+
+    async def run(self, step: Run) -> CachedStep:
+        binds = step.mounts_of_type("bind")
+        context_binds = [mount for mount in binds if not mount.origin]
+        digests = [await self._digest_for_lookup(self._tar_of(mount)) for mount in context_binds]
+        if cached := await self._find(self._run_key(step, digests)):
+            return cached
+        tars = {mount: self._tar_of(mount) for mount in binds}
+        with (
+            self._store.layers.temporary() as (directory, lock),
+            fit_for_overlay(directory, self._workspace.mode),
+        ):
+            bind_copies = await self._unpack_binds(tars, directory, lock)
+            changes = await run_step(
+                self._workspace,
+                step,
+                layers=self._directories_of(self._below),
+                directory=directory,
+                bind_copies=bind_copies,
             )
+            result = await self._store_directory(changes)
+        mounted_digests = [tars[mount].digest for mount in context_binds]
+        self._cache.add_step(self._run_key(step, mounted_digests), result)
+        return result
 
-        def key_with(digests: list[str]) -> str:
-            env = sorted(step.env.items())
-            return self._key(
-                below, replace(step, env={}), env, [x.names for x in origins.values()], digests
-            )
+    def _tar_of(self, bind: RunMount) -> LayerTar:
+        origin = self._tree_of_origin(bind.origin)
+        return tar_of_path(origin, bind.source, destination=f"/{BIND_COPY}")
 
-        digests = [await self._digest(copier_of(each)) for each in binds if not each.origin]
-        if record := await self._find(key_with(digests)):
-            return record
-        with self.cache.layers.temporary() as (directory, lock), ExitStack() as stack:
-            self.runner.prepare(directory, stack)
-            bound, digests = dict[RunMount, Path](), []
-            for number, each in enumerate(binds):
-                (copy := directory / f"bind-{number}").mkdir()
-                await layers.unpack(
-                    copy,
-                    lock,
-                    layers.streamed((copier := copier_of(each)).tar()),
-                    self.store.owners,
-                )
-                bound[each] = copy / BOUND[1:]
-                digests += [] if each.origin else [copier.digest]
-            paths = [*map(self.store.layer, below.names or (EMPTY_LAYER,))]
-            changes = await self.runner.run(step, paths, directory, bound)
-            record = await self._adopt(changes, below)
-        self.cache.add_step(key_with(digests), record)
-        return record
+    async def _unpack_binds(
+        self, tars: Mapping[RunMount, LayerTar], directory: Path, lock: int
+    ) -> dict[RunMount, Path]:
+        """Copy what bind mounts show, so that .dockerignore applies and writes are discarded."""
+        copies = {}
+        for number, (mount, tar) in enumerate(tars.items()):
+            parent = directory / f"bind-{number}"
+            parent.mkdir()
+            await layers.unpack(parent, lock, layers.streamed(tar.pieces()), self._store.owners)
+            copies[mount] = parent / BIND_COPY
+        return copies
 
-    def _tree(self, files: Files) -> Tree:
-        return of_layers([*map(self.store.layer, files.names or (EMPTY_LAYER,))], self.store.owners)
+    def _run_key(self, step: Run, context_digests: list[str]) -> str:
+        sorted_env = sorted(step.env.items())  # the order of the variables does not count
+        origin_layers = [origin.layers for origin in self._origins.values()]
+        return self._key(replace(step, env={}), sorted_env, origin_layers, context_digests)
 
-    async def _find(self, key: str) -> Record | None:
-        record = await in_thread(self.cache.find_step, key, self.locks) if self.uses_cache else None
-        if record:
-            self.say("cached")
-        return record
+    # --- the cache ----------------------------------------------------------------------------
 
-    async def _digest(self, copier: Copier) -> str:
-        if self.uses_cache:
-            async for _ in layers.streamed(copier.tar(has_headers=False)):
-                pass
-        return copier.digest
+    def _key(self, *parts: object) -> str:
+        return cache_key(KEY_VERSION, layer_kind(self._store), self._below.layers, *parts)
 
-    async def _create(self, tar: layers.Pieces, below: Files) -> Record:
-        return _record(*await layers.create(self.store, tar, below.names, self.locks))
+    async def _find(self, key: str) -> CachedStep | None:
+        if not self._workspace.request.uses_cache:
+            return None
+        cached = await in_thread(self._cache.find_step, key, self._workspace.layer_locks)
+        if cached:
+            self._workspace.progress.show("cached")
+        return cached
 
-    async def _adopt(self, changes: Path, below: Files) -> Record:
-        """Its diff ID is random, which saves reading every file. An archive gets real digests."""
-        if not _is_on_same_device(changes, self.cache.path):
-            return await self._create(pack_layer(changes, self.store.owners), below)
-        if shutil.disk_usage(changes).free < layers.FREE_BYTES_MIN:
+    async def _digest_for_lookup(self, tar: LayerTar) -> str:
+        if not self._workspace.request.uses_cache:
+            return ""
+        async for _chunk in layers.streamed(tar.pieces(has_headers=False)):
+            pass  # in chunks, so that Ctrl-C need not wait for a large context
+        return tar.digest
+
+    # --- the store ----------------------------------------------------------------------------
+
+    def _directories_of(self, rootfs: RootFs) -> list[Path]:
+        return [self._store.layer(name) for name in rootfs.mountable_layers]
+
+    def _tree_of(self, rootfs: RootFs) -> FileTree:
+        return image_tree(self._directories_of(rootfs), self._store.owners)
+
+    def _tree_of_origin(self, origin: str) -> FileTree:
+        if origin:
+            return self._tree_of(self._origins[origin])
+        return self._workspace.read_context()
+
+    async def _store_tar(self, tar: layers.Pieces) -> CachedStep:
+        locks = self._workspace.layer_locks
+        name, blob = await layers.create(self._store, tar, self._below.layers, locks)
+        return CachedStep(layer=name, diff_id=blob.digest, size_bytes=blob.size, created=_now())
+
+    async def _store_directory(self, directory: Path) -> CachedStep:
+        """Move a directory's files into a new layer, or copy them if they are on a tmpfs."""
+        if not _is_on_same_device(directory, self._cache.path):
+            return await self._store_tar(pack_layer(directory, self._store.owners))
+        if shutil.disk_usage(directory).free < layers.FREE_BYTES_MIN:
             raise ValueError("not enough disk space for the layer")
-        diff_id = digest_of(os.urandom(32))
-        name = await layers.adopt(self.store, changes, below.names, diff_id, self.locks)
-        return _record(name, Blob(diff_id, await in_thread(self.store.layers.size_bytes, name)))
-
-    async def _download(self, step: Copy, stack: ExitStack) -> dict[str, str]:
-        files = {}
-        for url in step.urls:
-            from .download import download  # its HTTP client takes 100 ms to import
-
-            path = stack.enter_context(self.cache.layers.temporary())[0] / "download"
-            await download(url, path, step.checksum)
-            files[url] = str(path)
-        return files
-
-    def _key(self, below: Files, *parts: object) -> str:
-        return key_of(FORMAT, self.store.layer_name("-"), below.names, *parts)
+        # A random diff ID saves reading every file. An exported archive gets real digests.
+        diff_id = digest_of(os.urandom(RANDOM_ID_BYTES))
+        locks = self._workspace.layer_locks
+        name = await layers.adopt(self._store, directory, self._below.layers, diff_id, locks)
+        size_bytes = await in_thread(self._store.layers.size_bytes, name)
+        return CachedStep(layer=name, diff_id=diff_id, size_bytes=size_bytes, created=_now())
 
 
-def _record(layer: str, blob: Blob) -> Record:
-    created = SystemClock().now().isoformat().replace("+00:00", "Z")
-    return {"layers": [layer], "diff_id": blob.digest, "size": blob.size, "created": created}
+def _arguments_determine_content(step: Copy) -> bool:
+    """Return False if a step reads what may change: the context, or a URL without a checksum."""
+    if step.urls:
+        return bool(step.checksum)
+    return bool(step.origin) or not step.sources
 
 
-def _is_on_same_device(*paths: Path) -> bool:
-    return len({each.stat().st_dev for each in paths}) == 1
+def _is_on_same_device(first: Path, second: Path) -> bool:
+    return first.stat().st_dev == second.stat().st_dev
+
+
+def _now() -> str:
+    return SystemClock().now().isoformat().replace("+00:00", "Z")

@@ -20,7 +20,7 @@ from ..core.manifests import Blob, ImageError, Manifest
 from ..core.references import parse
 from .add import add_image
 from .store import UnpackingStore
-from .unpack import CHUNK, decompress
+from .tar_format import CHUNK_BYTES, decompress
 
 DOCKER, OCI = "manifest.json", "index.json"
 FULL_NAME = "io.containerd.image.name"
@@ -86,7 +86,7 @@ class Archive:
     async def content(self, blob: Blob) -> AsyncGenerator[bytes, None]:
         """Yield a blob's data in chunks."""
         with self._open(_blob_path(blob.digest)) as file:
-            while data := file.read(CHUNK):
+            while data := file.read(CHUNK_BYTES):
                 yield data
 
     def _blob(self, digest: str) -> Any:
@@ -135,7 +135,7 @@ def open_archive(path: Path, machine: str) -> Iterator[Archive]:
         file.seek(0)
         if (stream := decompress(file, magic)) is not file:
             decompressed = stack.enter_context(TemporaryFile())
-            copyfileobj(stream, decompressed, CHUNK)
+            copyfileobj(stream, decompressed, CHUNK_BYTES)
             decompressed.seek(0)
             file = decompressed
         try:

@@ -9,54 +9,102 @@ import json
 import os
 import tarfile
 from collections.abc import Sequence
-from typing import IO, Any
+from typing import IO
 
+from ..core.manifests import Blob
 from .archives import DOCKER, FULL_NAME, OCI, SHORT_NAME
 from .layers import Pieces, streamed
 from .pack import pack_layer
 from .store import EMPTY_LAYER, StoredImage, UnpackingStore
+from .tar_format import END_OF_ARCHIVE, padding
 
-TYPE = "application/vnd.oci.image."
+LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar"
+CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
+MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
+SCHEMA_VERSION = 2
 
 
 async def export(
     store: UnpackingStore, image: StoredImage, names: Sequence[str], file: IO[bytes]
 ) -> None:
     """Write an image whose layers are locked to a seekable file. Raises OSError."""
-    written: set[str] = set()
+    archive = _ArchiveWriter(file)
+    layers = [
+        await archive.add(pack_layer(store.layer(name), store.owners))
+        for name in reversed(image.layers)
+        if name != EMPTY_LAYER
+    ]
+    rootfs = {"type": "layers", "diff_ids": [layer.digest for layer in layers]}
+    config = await archive.add_json({**image.document, "rootfs": rootfs})
+    manifest = await archive.add_json(_oci_manifest(config, layers))
+    await archive.add_json(_oci_index(manifest, names), path=OCI)
+    await archive.add_json({"imageLayoutVersion": "1.0.0"}, path="oci-layout")
+    await archive.add_json(_docker_manifest(config, layers, names), path=DOCKER)
+    file.write(END_OF_ARCHIVE)
 
-    async def add(pieces: Pieces, kind: str = "", name: str = "") -> dict[str, Any]:
-        """Add a member, by default as a blob; return its descriptor."""
-        start, digest, size = file.tell(), hashlib.sha256(), 0
-        file.write(bytes(tarfile.BLOCKSIZE))
-        async for chunk in streamed(pieces):
-            digest.update(chunk)
-            size += file.write(chunk)
-        file.write(bytes(-size % tarfile.BLOCKSIZE))
-        info = tarfile.TarInfo(name or f"blobs/sha256/{digest.hexdigest()}")
-        info.size = size
-        file.seek(start)
-        if info.name in written:
-            file.truncate()
+
+class _ArchiveWriter:
+    """Appends members to a tar archive, without knowing their sizes or digests in advance."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._paths: set[str] = set()
+
+    async def add(self, content: Pieces, *, path: str = "") -> Blob:
+        """Add a member, by default under its digest."""
+        header_offset = self._file.tell()
+        self._file.write(bytes(tarfile.BLOCKSIZE))  # room for the header
+        blob = await self._write_content(content)
+        header = tarfile.TarInfo(path or _blob_path(blob))
+        header.size = blob.size
+        self._file.seek(header_offset)
+        if header.name in self._paths:  # two equal layers share a blob
+            self._file.truncate()
         else:
-            file.write(info.tobuf(tarfile.GNU_FORMAT))  # one block, whatever the size
-            file.seek(0, os.SEEK_END)
-        written.add(info.name)
-        return {"mediaType": TYPE + kind, "digest": f"sha256:{digest.hexdigest()}", "size": size}
+            self._file.write(header.tobuf(tarfile.GNU_FORMAT))  # one block, whatever the size
+            self._file.seek(0, os.SEEK_END)
+            self._paths.add(header.name)
+        return blob
 
-    directories = (store.layer(each) for each in reversed(image.layers) if each != EMPTY_LAYER)
-    layers = [await add(pack_layer(each, store.owners), "layer.v1.tar") for each in directories]
-    rootfs = {"type": "layers", "diff_ids": [each["digest"] for each in layers]}
-    config = await add(_json({**image.document, "rootfs": rootfs}), "config.v1+json")
-    head = {"schemaVersion": 2, "mediaType": f"{TYPE}manifest.v1+json"}
-    manifest = await add(_json({**head, "config": config, "layers": layers}), "manifest.v1+json")
-    named = [{**manifest, "annotations": {FULL_NAME: x, SHORT_NAME: x}} for x in names]
-    await add(_json({"schemaVersion": 2, "manifests": named or [manifest]}), name=OCI)
-    await add(_json({"imageLayoutVersion": "1.0.0"}), name="oci-layout")
-    paths = ["blobs/" + each["digest"].replace(":", "/") for each in (config, *layers)]
-    await add(_json([{"Config": paths[0], "RepoTags": names, "Layers": paths[1:]}]), name=DOCKER)
-    file.write(bytes(2 * tarfile.BLOCKSIZE))
+    async def add_json(self, document: object, *, path: str = "") -> Blob:
+        def content() -> Pieces:
+            yield json.dumps(document).encode()
+
+        return await self.add(content(), path=path)
+
+    async def _write_content(self, content: Pieces) -> Blob:
+        digest = hashlib.sha256()
+        size = 0
+        async for chunk in streamed(content):
+            digest.update(chunk)
+            size += self._file.write(chunk)
+        self._file.write(padding(size))
+        return Blob(f"sha256:{digest.hexdigest()}", size)
 
 
-def _json(document: object) -> Pieces:
-    yield json.dumps(document).encode()
+def _oci_manifest(config: Blob, layers: Sequence[Blob]) -> object:
+    return {
+        "schemaVersion": SCHEMA_VERSION,
+        "mediaType": MANIFEST_TYPE,
+        "config": _descriptor(config, CONFIG_TYPE),
+        "layers": [_descriptor(layer, LAYER_TYPE) for layer in layers],
+    }
+
+
+def _oci_index(manifest: Blob, names: Sequence[str]) -> object:
+    unnamed = _descriptor(manifest, MANIFEST_TYPE)
+    named = [{**unnamed, "annotations": {FULL_NAME: name, SHORT_NAME: name}} for name in names]
+    return {"schemaVersion": SCHEMA_VERSION, "manifests": named or [unnamed]}
+
+
+def _docker_manifest(config: Blob, layers: Sequence[Blob], names: Sequence[str]) -> object:
+    layer_paths = [_blob_path(layer) for layer in layers]
+    return [{"Config": _blob_path(config), "RepoTags": names, "Layers": layer_paths}]
+
+
+def _descriptor(blob: Blob, media_type: str) -> dict[str, object]:
+    return {"mediaType": media_type, "digest": blob.digest, "size": blob.size}
+
+
+def _blob_path(blob: Blob) -> str:
+    return "blobs/" + blob.digest.replace(":", "/")

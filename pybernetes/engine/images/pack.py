@@ -1,19 +1,30 @@
-"""Turns an unpacked layer into an OCI layer again."""
+"""Turns an unpacked layer into an OCI layer again. Source: OCI image specification, layer.md."""
 
 import os
 import stat
 import tarfile
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
+from tarfile import TarInfo
 from typing import Final
 
 from ..host import recorded_stream, tree_stream
 from ..host.owner_keeping import OwnerKeeping
-from ..layer_stack import OPAQUE_MARKER, WHITEOUT
+from ..layer_stack import OPAQUE_MARKER
 from .layer_store import is_recorded
-from .unpack import OVERLAY_XATTRS, XATTR
+from .tar_format import (
+    CHUNK_BYTES,
+    ENCODING,
+    ENCODING_ERRORS,
+    END_OF_ARCHIVE,
+    OVERLAY_XATTRS,
+    PAX_XATTR,
+    encode_header,
+    padding,
+)
+from .whiteouts import marker_path
 
-TYPES: Final = {
+TAR_TYPES: Final = {
     stat.S_IFREG: tarfile.REGTYPE,
     stat.S_IFDIR: tarfile.DIRTYPE,
     stat.S_IFLNK: tarfile.SYMTYPE,
@@ -21,57 +32,118 @@ TYPES: Final = {
     stat.S_IFCHR: tarfile.CHRTYPE,
     stat.S_IFBLK: tarfile.BLKTYPE,
 }
+NS_PER_S = 10**9
 
 
 def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None]:
     """Yield the tar archive of a layer, with the owners that its containers see."""
-    records = tree_stream.read(layer, names := os.listdir(layer))
-    has_records = owners.are_recorded or is_recorded(layer)
-    yield from as_tar(recorded_stream.as_seen(records, names) if has_records else records)
+    names = os.listdir(layer)
+    stream = tree_stream.read(layer, names)
+    if owners.are_recorded or is_recorded(layer):
+        stream = recorded_stream.as_seen(stream, names)
+    encoder = _TarEncoder()
+    for item in stream:
+        if isinstance(item, tree_stream.Data):
+            yield from encoder.add_data(item)
+        else:
+            yield from encoder.end_member()
+            yield from encoder.start_member(item)
+    yield from encoder.end_member()
+    yield END_OF_ARCHIVE
 
 
-def as_tar(records: Iterable[tree_stream.Record]) -> Iterator[bytes]:
-    """Yield an OCI layer with the files of an overlayfs layer."""
-    path: list[str] = []
-    linked: dict[int, str] = {}
-    written = size = 0
-    for each in records:
-        if isinstance(each, tree_stream.Data):
-            yield from _zeros(each.offset - written)
-            yield each.content
-            written = each.offset + len(each.content)
-            continue
-        yield from _zeros(size - written + -size % tarfile.BLOCKSIZE)
-        path[each.depth :], written, size = [each.name.decode(errors="surrogateescape")], 0, 0
-        for info in _headers(each, path, linked):
-            size = info.size
-            yield info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
-    yield from _zeros(size - written + -size % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
+def tar_header(entry: tree_stream.Entry, path: str) -> TarInfo:
+    """Return the header of a file that is not a socket, without the xattrs of overlayfs."""
+    header = TarInfo(path)
+    header.type = TAR_TYPES[stat.S_IFMT(entry.mode)]
+    header.mode = stat.S_IMODE(entry.mode)
+    header.uid = entry.uid
+    header.gid = entry.gid
+    _, mtime_ns = entry.times_ns
+    header.mtime = mtime_ns // NS_PER_S
+    header.size = entry.size
+    header.linkname = _decode(entry.target)
+    header.devmajor = os.major(entry.device)
+    header.devminor = os.minor(entry.device)
+    header.pax_headers = {
+        PAX_XATTR + _decode(name): _decode(value)
+        for name, value in entry.xattrs
+        if not _decode(name).startswith(OVERLAY_XATTRS)
+    }
+    return header
 
 
-def _headers(
-    entry: tree_stream.Entry, path: list[str], linked: dict[int, str]
-) -> list[tarfile.TarInfo]:
-    xattrs = {os.fsdecode(k): v.decode(errors="surrogateescape") for k, v in entry.xattrs}
-    overlay = {k.rpartition(".")[2]: v for k, v in xattrs.items() if k.startswith(OVERLAY_XATTRS)}
-    if "whiteout" in overlay or (stat.S_ISCHR(entry.mode) and not entry.device):
-        return [tarfile.TarInfo("/".join((*path[:-1], WHITEOUT + path[-1])))]
-    if stat.S_ISSOCK(entry.mode):  # tar has no type for it
-        return []
-    info = tarfile.TarInfo("/".join(path))
-    info.mode, info.uid, info.gid = stat.S_IMODE(entry.mode), entry.uid, entry.gid
-    info.mtime = entry.times_ns[1] // 10**9
-    if entry.inode and (first := linked.setdefault(entry.inode, info.name)) != info.name:
-        info.type, info.linkname = tarfile.LNKTYPE, first
-        return [info]
-    info.type, info.size = TYPES[stat.S_IFMT(entry.mode)], entry.size
-    info.linkname = entry.target.decode(errors="surrogateescape")
-    info.devmajor, info.devminor = os.major(entry.device), os.minor(entry.device)
-    info.pax_headers = {XATTR + k: v for k, v in xattrs.items() if not k.startswith(OVERLAY_XATTRS)}
-    is_opaque = overlay.get("opaque") == "y"
-    return [info, tarfile.TarInfo(f"{info.name}/{OPAQUE_MARKER}")] if is_opaque else [info]
+def make_hard_link(header: TarInfo, first_path: str) -> None:
+    """Turn a header into that of a hard link to an earlier member."""
+    header.type = tarfile.LNKTYPE
+    header.linkname = first_path
+    header.size = 0
 
 
-def _zeros(count: int) -> Iterator[bytes]:
-    for start in range(0, count, tree_stream.DATA_BYTES_MAX):
-        yield bytes(min(tree_stream.DATA_BYTES_MAX, count - start))
+class _TarEncoder:
+    """Turns a tree stream into tar blocks, and the whiteouts of overlayfs into those of OCI."""
+
+    def __init__(self) -> None:
+        self._path_names: list[str] = []
+        """The components of the current member's path."""
+        self._size = 0
+        """The current member's size, of which `_position` bytes have been yielded."""
+        self._position = 0
+        self._first_path_by_inode: dict[int, str] = {}
+
+    def start_member(self, entry: tree_stream.Entry) -> Iterator[bytes]:
+        del self._path_names[entry.depth :]
+        self._path_names.append(_decode(entry.name))
+        for header in self._headers(entry, "/".join(self._path_names)):
+            self._size = header.size
+            yield encode_header(header)
+
+    def add_data(self, data: tree_stream.Data) -> Iterator[bytes]:
+        yield from self._fill_hole(end=data.offset)
+        yield data.content
+        self._position += len(data.content)
+
+    def end_member(self) -> Iterator[bytes]:
+        yield from self._fill_hole(end=self._size)
+        yield padding(self._size)
+        self._size = 0
+        self._position = 0
+
+    def _fill_hole(self, *, end: int) -> Iterator[bytes]:
+        while self._position < end:
+            zeros = bytes(min(CHUNK_BYTES, end - self._position))
+            self._position += len(zeros)
+            yield zeros
+
+    def _headers(self, entry: tree_stream.Entry, path: str) -> list[TarInfo]:
+        if _is_whiteout(entry):
+            return [TarInfo(marker_path(path))]
+        if stat.S_ISSOCK(entry.mode):  # tar has no type for a socket
+            return []
+        header = tar_header(entry, path)
+        if entry.inode in self._first_path_by_inode:
+            make_hard_link(header, self._first_path_by_inode[entry.inode])
+            header.pax_headers = {}  # the first member has the xattrs
+            return [header]
+        if entry.inode:
+            self._first_path_by_inode[entry.inode] = path
+        if _overlay_xattr(entry, "opaque") == b"y":
+            return [header, TarInfo(f"{path}/{OPAQUE_MARKER}")]
+        return [header]
+
+
+def _is_whiteout(entry: tree_stream.Entry) -> bool:
+    is_whiteout_device = stat.S_ISCHR(entry.mode) and entry.device == 0
+    return is_whiteout_device or _overlay_xattr(entry, "whiteout") is not None
+
+
+def _overlay_xattr(entry: tree_stream.Entry, last_word: str) -> bytes | None:
+    for raw_name, value in entry.xattrs:
+        name = _decode(raw_name)
+        if name.startswith(OVERLAY_XATTRS) and name.endswith(f".{last_word}"):
+            return value
+    return None
+
+
+def _decode(text: bytes) -> str:
+    return text.decode(ENCODING, ENCODING_ERRORS)

@@ -255,10 +255,10 @@ class LocalImages:
 
     async def remove_cached(self) -> None:
         """Remove the layers that no cluster refers to, and the cache mounts of builds."""
-        from pybernetes.engine.builder.cache import Cache  # only under disk pressure
+        from pybernetes.engine.builder.cache import BuildCache  # only under disk pressure
 
         if self._mode != NEVER:
-            await in_thread(Cache(self.store.layers).trim_mounts, keep_bytes=0)
+            await in_thread(BuildCache(self.store.layers).mounts.trim, keep_bytes=0)
             await in_thread(self.store.layers.sweep, keep_bytes=0)
 
 

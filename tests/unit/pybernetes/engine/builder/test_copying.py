@@ -6,13 +6,13 @@ import tarfile
 
 import pytest
 
-from pybernetes.engine.builder.copying import Copier
+from pybernetes.engine.builder.copying import tar_of_step
 from pybernetes.engine.builder.core.dockerfile import parse
 from pybernetes.engine.builder.core.errors import BuildError
 from pybernetes.engine.builder.core.patterns import IgnoreRules
 from pybernetes.engine.builder.core.settings import Settings
 from pybernetes.engine.builder.core.steps import parse_step
-from pybernetes.engine.builder.files import of_context, of_layers
+from pybernetes.engine.builder.file_trees import context_tree, image_tree
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from tests.support.image_layers import Entry, layer
 
@@ -36,15 +36,14 @@ def members(tmp_path):
     (tmp_path / "context/p.tar").write_bytes(layer(Entry("implied/f")))
     os.chown(tmp_path / "image/shared", -1, GROUP)
     (tmp_path / "image/shared").chmod(0o2775)
-    trees = (
-        of_context(tmp_path / "context", IgnoreRules(()), ()),
-        of_layers([tmp_path / "image"], REAL_OWNERS),
-    )
+    context = context_tree(tmp_path / "context", IgnoreRules(()), ())
+    image = image_tree([tmp_path / "image"], REAL_OWNERS)
 
     def of(line):
         step = applied(line)[1]
-        copier = Copier(step, *trees, dict.fromkeys(step.urls, os.devnull))
-        with tarfile.open(fileobj=io.BytesIO(b"".join(copier.tar()))) as tar:
+        downloads = dict.fromkeys(step.urls, os.devnull)
+        pieces = tar_of_step(step, origin=context, image=image, downloads=downloads).pieces()
+        with tarfile.open(fileobj=io.BytesIO(b"".join(pieces))) as tar:
             return tar.getmembers()
 
     return of

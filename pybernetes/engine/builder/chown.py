@@ -1,0 +1,62 @@
+"""Finds the IDs that --chown names, or for WORKDIR those of USER. Source: Dockerfile reference."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from pybernetes.linux.users import Ids
+
+from ..accounts import GroupEntry, PasswdEntry, read_group, read_passwd
+from .core.permissions import parse_id
+from .core.steps import Copy
+from .file_trees import FileTree
+
+ROOT = Ids(uid=0, gid=0)
+Account = TypeVar("Account", PasswdEntry, GroupEntry)
+
+
+def resolve_owner(step: Copy, image: FileTree) -> Ids | None:
+    """Return the owner of a step's files; None if they keep theirs. Raises ValueError."""
+    if not step.owner:
+        return None
+    user, _, group = step.owner.partition(":")
+    owner = _resolve_user(user, step, image) if user else ROOT
+    if group:
+        return Ids(owner.uid, _resolve_group(group, step, image))
+    return owner
+
+
+def _resolve_user(user: str, step: Copy, image: FileTree) -> Ids:
+    """A user's name implies that user's group, and a UID implies the same number as the GID."""
+    if user.isdigit():
+        uid = parse_id(user)
+        return Ids(uid, gid=uid)
+    account = _find_account(user, step, image, path="/etc/passwd", read=read_passwd)
+    if account is None:
+        return ROOT
+    return Ids(_require_in_range(account.uid), _require_in_range(account.gid))
+
+
+def _resolve_group(group: str, step: Copy, image: FileTree) -> int:
+    if group.isdigit():
+        return parse_id(group)
+    account = _find_account(group, step, image, path="/etc/group", read=read_group)
+    return _require_in_range(account.gid) if account else ROOT.gid
+
+
+def _find_account(
+    name: str, step: Copy, image: FileTree, *, path: str, read: Callable[[str], list[Account]]
+) -> Account | None:
+    if step.is_linked:
+        raise ValueError(f"with --link, --chown needs an ID instead of {name}")
+    if file := image.follow(path):
+        for account in read(file.host_path):
+            if account.name == name:
+                return account
+    if step.is_workdir:
+        return None  # the Dockerfile may add the user later
+    # Differs: BuildKit takes a misspelt name for root.
+    raise ValueError(f"{name} is not in the image's {path}")
+
+
+def _require_in_range(number: int) -> int:
+    return parse_id(str(number))

@@ -1,0 +1,170 @@
+"""Read-only views of the context and of an image's layers, which no symlink can leave.
+
+A path is absolute and has no trailing slash, so the root is the empty string.
+"""
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from ..host.owner_keeping import OwnerKeeping
+from ..images.symlinks import resolve_in_root
+from ..layer_stack import visible_entries
+from .core.patterns import IgnoreRules, Pattern, clean_path, has_wildcard
+
+
+class TreeNode(NamedTuple):
+    """A file of any type."""
+
+    host_paths: Sequence[str]
+    """Where the file is on the host. A directory may be in several layers, topmost first."""
+    is_directory: bool
+    link_target: str = ""
+    """Empty unless the file is a symlink."""
+
+    @property
+    def host_path(self) -> str:
+        """The path on the host that has the file's content and metadata."""
+        return self.host_paths[0]
+
+    @property
+    def kind(self) -> str:
+        """The file's type, for a message."""
+        if self.link_target:
+            return "symlink"
+        return "directory" if self.is_directory else "file"
+
+
+ListDirectory = Callable[[str, TreeNode], Mapping[str, TreeNode]]
+"""Returns the files of a directory by name, given its path and its node."""
+
+
+class _Listing(NamedTuple):
+    path: str
+    children: Mapping[str, TreeNode]
+
+
+class FileTree:
+    """Files by their paths. A directory is listed only when it is needed."""
+
+    def __init__(
+        self, root: TreeNode, list_directory: ListDirectory, *, owners: OwnerKeeping | None
+    ) -> None:
+        self._root = root
+        self._list_directory = list_directory
+        self.owners = owners
+        """How the files' owners are kept; None for the context, whose files count as root's."""
+        self._latest_by_depth: dict[int, _Listing] = {}
+        """A cache that stays small: a walk only asks again about the directories above it."""
+
+    def children(self, path: str) -> Mapping[str, TreeNode]:
+        """Return the files in a directory; none if the path is no directory."""
+        depth = path.count("/")
+        latest = self._latest_by_depth.get(depth)
+        if latest and latest.path == path:
+            return latest.children
+        node = self.get(path)
+        children = self._list_directory(path, node) if node and node.is_directory else {}
+        self._latest_by_depth[depth] = _Listing(path, children)
+        return children
+
+    def get(self, path: str) -> TreeNode | None:
+        """Look up a path, following no symlink."""
+        if not path:
+            return self._root
+        parent, _, name = path.rpartition("/")
+        return self.children(parent).get(name)
+
+    def resolve(self, path: str) -> str:
+        """Follow all symlinks of a path; the result need not exist. Raises ValueError."""
+        return resolve_in_root(path, self._read_link)
+
+    def follow(self, path: str) -> TreeNode | None:
+        """Look up a path, following all symlinks. Raises ValueError."""
+        return self.get(self.resolve(path))
+
+    def require(self, path: str) -> tuple[str, TreeNode]:
+        """Return the resolved path of a file, and its node. Raises ValueError if it is missing."""
+        resolved = self.resolve(path)
+        if node := self.get(resolved):
+            return resolved, node
+        name = path.removeprefix("/")
+        if self.owners is None:
+            raise ValueError(f"{name} is not in the context, or .dockerignore excludes it")
+        raise ValueError(f"{name} is not in the stage or image")
+
+    def glob(self, source: str) -> list[str]:
+        """Return the paths that a source of COPY names. Raises ValueError."""
+        if not has_wildcard(source):
+            return [clean_path(source)]
+        paths = [""]
+        for component in clean_path(source).split("/")[1:]:
+            pattern = Pattern(component)
+            paths = [
+                f"{directory}/{name}"
+                for directory in map(self.resolve, paths)
+                for name in sorted(self.children(directory))
+                if pattern.matches(name)
+            ]
+        return paths
+
+    def without(self, rules: IgnoreRules, *, below: str = "") -> "FileTree":
+        """Return the tree without the files that rules exclude, relative to a directory."""
+
+        def is_kept(path: str, node: TreeNode) -> bool:
+            if not path.startswith(f"{below}/"):
+                return True
+            relative_path = path.removeprefix(f"{below}/")
+            if not rules.excludes(relative_path):
+                return True
+            # An excluded directory stays if an exception keeps one of its files.
+            may_have_exception = node.is_directory and rules.may_include_below(relative_path)
+            return may_have_exception and any(kept_children(path, node))
+
+        def kept_children(path: str, directory: TreeNode) -> Iterator[tuple[str, TreeNode]]:
+            for name, child in self._list_directory(path, directory).items():
+                if is_kept(f"{path}/{name}", child):
+                    yield name, child
+
+        def list_directory(path: str, directory: TreeNode) -> dict[str, TreeNode]:
+            return dict(kept_children(path, directory))
+
+        return FileTree(self._root, list_directory, owners=self.owners)
+
+    def _read_link(self, path: str) -> str:
+        node = self.get(path)
+        return node.link_target if node else ""
+
+
+def context_tree(context: Path, rules: IgnoreRules, hidden: Sequence[Path]) -> FileTree:
+    """Return the context as it is from now on, without the `hidden` directories of the host."""
+    hidden_paths = {os.path.realpath(path) for path in hidden}
+
+    def list_directory(_path: str, directory: TreeNode) -> dict[str, TreeNode]:
+        with os.scandir(directory.host_path) as entries:
+            shown = [entry for entry in entries if entry.path not in hidden_paths]
+        return {entry.name: _node_of([entry]) for entry in shown}
+
+    root = TreeNode([os.path.realpath(context)], is_directory=True)
+    return FileTree(root, list_directory, owners=None).without(rules)
+
+
+def image_tree(layers: Sequence[Path], owners: OwnerKeeping) -> FileTree:
+    """Return what a container sees of these layers, of which the topmost comes first."""
+
+    def list_directory(_path: str, directory: TreeNode) -> dict[str, TreeNode]:
+        visible = visible_entries(directory.host_paths)
+        return {name: _node_of(entries) for name, entries in visible.items()}
+
+    root = TreeNode([str(layer) for layer in layers], is_directory=True)
+    return FileTree(root, list_directory, owners=owners)
+
+
+def _node_of(entries: Sequence[os.DirEntry[str]]) -> TreeNode:
+    topmost = entries[0]
+    return TreeNode(
+        host_paths=[entry.path for entry in entries],
+        is_directory=topmost.is_dir(follow_symlinks=False),
+        link_target=os.readlink(topmost) if topmost.is_symlink() else "",
+    )

@@ -1,0 +1,67 @@
+"""Turns the members of a new layer into a tar stream, and hashes them for the cache."""
+
+import hashlib
+from collections.abc import Iterator
+from tarfile import TarInfo
+from typing import IO, NamedTuple
+
+from ..images.layers import Pieces
+from ..images.tar_format import CHUNK_BYTES, END_OF_ARCHIVE, encode_header, padding
+from .path_limits import check_name
+
+
+class Member(NamedTuple):
+    """A file of a new layer."""
+
+    header: TarInfo
+    content: IO[bytes] | None = None
+    """The data of a regular file. It is open until the next member is taken."""
+
+
+class LayerTar:
+    """One pass over the members of a layer. Raises ValueError and OSError."""
+
+    def __init__(self, members: Iterator[Member]) -> None:
+        self._members = members
+        self._hash = hashlib.sha256()
+
+    @property
+    def digest(self) -> str:
+        """After the pass, a hash of all members without their modification times."""
+        return self._hash.hexdigest()
+
+    def pieces(self, *, has_headers: bool = True) -> Pieces:
+        """Yield the archive. A pass that only computes `digest` is faster without the headers."""
+        for header, content in self._members:
+            check_name(header.name)
+            self._hash.update(_identity_of(header))
+            if has_headers:
+                yield encode_header(header)
+            if content is not None:
+                yield from self._read_content(header, content)
+            yield padding(header.size)
+        yield END_OF_ARCHIVE
+
+    def _read_content(self, header: TarInfo, content: IO[bytes]) -> Iterator[bytes]:
+        remaining = header.size
+        while remaining:
+            data = content.read(min(CHUNK_BYTES, remaining))
+            if not data:
+                raise ValueError(f"the source of {header.name} has changed while it was read")
+            self._hash.update(data)
+            remaining -= len(data)
+            yield data
+
+
+def _identity_of(header: TarInfo) -> bytes:
+    """Return what counts of a header. Another layout would make every stored step a miss."""
+    fields = (
+        header.name,
+        header.type,
+        header.mode,
+        header.uid,
+        header.gid,
+        header.size,
+        header.linkname,
+    )
+    return ascii((fields, header.devmajor, header.devminor, header.pax_headers)).encode()

@@ -1,0 +1,35 @@
+"""The platform of this machine, which is the only one that a build supports."""
+
+import platform
+from typing import Final
+
+from pybernetes.formats.platforms import normalise
+
+ARCHITECTURE, VARIANT = normalise(platform.machine())
+PLATFORM = f"linux/{ARCHITECTURE}/{VARIANT}".rstrip("/")
+PLATFORM_ARGS: Final = {
+    "BUILDPLATFORM": PLATFORM,
+    "BUILDOS": "linux",
+    "BUILDARCH": ARCHITECTURE,
+    "BUILDVARIANT": VARIANT,
+    "TARGETPLATFORM": PLATFORM,
+    "TARGETOS": "linux",
+    "TARGETARCH": ARCHITECTURE,
+    "TARGETVARIANT": VARIANT,
+}
+"""The global arguments that BuildKit defines for every Dockerfile."""
+
+
+def check_platform(text: str) -> None:
+    """Raise ValueError unless the value of FROM's --platform is empty or means this machine."""
+    if not text or _is_our_architecture(text):
+        return
+    system, _, rest = text.lower().partition("/")
+    architecture, _, variant = rest.partition("/")
+    if system != "linux" or not _is_our_architecture(architecture or ARCHITECTURE, variant):
+        raise ValueError(f"--platform={text} is not supported; this machine is {PLATFORM}")
+
+
+def _is_our_architecture(name: str, variant: str = "") -> bool:
+    architecture, _variant = normalise(name, variant)
+    return architecture == ARCHITECTURE

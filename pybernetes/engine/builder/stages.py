@@ -1,0 +1,221 @@
+"""Builds the stages of a Dockerfile that its target needs, each once and one after the other.
+
+A stage is built in four passes, so that a mistake is reported before a slow step runs, and so that
+the output of its steps stays together:
+
+1. Get its base, which may be an earlier stage.
+2. Plan: substitute the variables of all instructions, and check that the context has their files.
+3. Get the stages and images that its steps name with --from.
+4. Perform the steps.
+"""
+
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+
+from pybernetes.primitives.dataclass import dataclass
+
+from ..core.manifests import ImageError
+from ..spec import StartError
+from .bases import BaseImages
+from .cache import CachedStep
+from .core.errors import BuildError
+from .core.instructions import Instruction, parse_instructions
+from .core.patterns import clean_path, has_wildcard
+from .core.settings import Settings
+from .core.steps import Copy, Step, parse_step
+from .file_trees import FileTree
+from .layering import RootFs, ensure_layer
+from .platforms import PLATFORM_ARGS, check_platform
+from .running import PROXY_VARIABLES
+from .stage_image import StageImage
+from .workspace import Request, Workspace
+
+SLOW_S = 1.0
+"""A step that takes longer reports its duration."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _PlannedInstruction:
+    instruction: Instruction
+    settings: Settings
+    """The stage's settings after the instruction."""
+    step: Step | None
+    """None if the instruction changes no files."""
+
+
+async def build_target(workspace: Workspace, bases: BaseImages) -> StageImage:
+    """Build the stage that the request names. Raises BuildError."""
+    request = workspace.request
+    target_index = _target_index(request)
+    stages = _Stages(workspace, bases, _global_settings(request, target_index))
+    if "error=true" in request.dockerfile.directives.get("check", ""):
+        workspace.progress.warn("Docker's build checks are not run, despite `check=error=true`")
+    image = await stages.build(target_index)
+    for name in sorted(request.build_args.keys() - stages.declared_variables):
+        workspace.progress.warn(f"no ARG instruction has used --build-arg {name}")
+    return image
+
+
+def _target_index(request: Request) -> int:
+    names = [stage.name for stage in request.dockerfile.stages]
+    target = request.target.lower()
+    if not target:
+        return len(names) - 1
+    if target not in names:
+        known = ", ".join(name for name in names if name) or "none"
+        raise BuildError(f"there is no stage {target}; the Dockerfile names {known}")
+    return names.index(target)
+
+
+def _global_settings(request: Request, target_index: int) -> Settings:
+    """Return the settings before the first FROM."""
+    target = request.dockerfile.stages[target_index]
+    predefined = {**PLATFORM_ARGS, "TARGETSTAGE": target.name or "default"}
+    env = {name: request.build_args.get(name, default) for name, default in predefined.items()}
+    settings = Settings(build_args=request.build_args, env=env)
+    for instruction in request.dockerfile.global_args:
+        with _failing_at(instruction):
+            settings = settings.apply(instruction)
+    return settings
+
+
+class _Stages:
+    """The stages of one build, which are known by their index."""
+
+    def __init__(self, workspace: Workspace, bases: BaseImages, global_settings: Settings) -> None:
+        self._workspace = workspace
+        self._bases = bases
+        self._global_settings = global_settings
+        self._stages = workspace.request.dockerfile.stages
+        self._index_by_name = {
+            stage.name: index for index, stage in enumerate(self._stages) if stage.name
+        }
+        self._built_stages: dict[int, StageImage] = {}
+        self._images_by_name = {"scratch": StageImage.scratch(global_settings)}
+        self.declared_variables = {*PROXY_VARIABLES, *global_settings.env}
+        """The names for which --build-arg has had a use so far."""
+
+    async def build(self, index: int) -> StageImage:
+        if index in self._built_stages:
+            return self._built_stages[index]
+        from_instruction, *own_instructions = self._stages[index].instructions
+        with _failing_at(from_instruction):
+            base = await self._get_base(index, from_instruction)
+        image = replace(base, settings=base.settings.for_new_stage())
+
+        triggers = _parse_triggers(base.settings, from_instruction.line)
+        plan = self._plan([*triggers, *own_instructions], image.settings)
+
+        all_origins = [await self._get_origins(index, planned) for planned in plan]
+
+        for planned, origins in zip(plan, all_origins, strict=True):
+            instruction = planned.instruction
+            self._announce(index, instruction.line, instruction.text)
+            with _failing_at(instruction):
+                result = await self._perform(planned.step, image.rootfs, origins)
+                image = image.after(instruction, planned.settings, result)
+        self._built_stages[index] = image
+        return image
+
+    async def _get_base(self, index: int, instruction: Instruction) -> StageImage:
+        env = self._global_settings.env
+        name = instruction.expand(instruction.arguments.split()[0], env)
+        check_platform(instruction.expand(instruction.flag("platform"), env))
+        base_index = self._index_by_name.get(name.lower())
+        earlier_stage = None
+        if base_index is not None and base_index < index:  # `FROM node AS node` means an image
+            earlier_stage = await self.build(base_index)
+        # The title follows the output of that stage, but precedes the output of a pull.
+        self._announce(index, instruction.line, f"FROM {name}")
+        return earlier_stage or await self._get_image(name)
+
+    async def _get_image(self, name: str) -> StageImage:
+        if name not in self._images_by_name:
+            stored = await self._bases.acquire(name)
+            self._images_by_name[name] = StageImage.from_stored(stored, self._global_settings)
+        return self._images_by_name[name]
+
+    def _plan(
+        self, instructions: list[Instruction], settings: Settings
+    ) -> list[_PlannedInstruction]:
+        context = self._workspace.read_context()
+        plan = []
+        for instruction in instructions:
+            with _failing_at(instruction):
+                settings = settings.apply(instruction)
+                step = parse_step(instruction, settings)
+                if isinstance(step, Copy) and not step.origin:
+                    _require_sources(step, context)
+            if instruction.name == "ARG":
+                self.declared_variables.update(settings.env)
+            plan.append(_PlannedInstruction(instruction=instruction, settings=settings, step=step))
+        return plan
+
+    async def _get_origins(self, index: int, planned: _PlannedInstruction) -> dict[str, RootFs]:
+        if planned.step is None:
+            return {}
+        with _failing_at(planned.instruction):
+            return {name: await self._get_origin(index, name) for name in planned.step.origins}
+
+    async def _get_origin(self, index: int, name: str) -> RootFs:
+        """Return the layers that --from names in a stage: a stage's number or name, or an image."""
+        origin_index = int(name) if name.isdecimal() else self._index_by_name.get(name.lower())
+        if origin_index is None:
+            origin = await self._get_image(name)
+        elif origin_index < index:
+            origin = await self.build(origin_index)
+        else:
+            raise ValueError(f"--from={name} must name an earlier stage")
+        return origin.rootfs
+
+    async def _perform(
+        self, step: Step | None, below: RootFs, origins: Mapping[str, RootFs]
+    ) -> CachedStep | None:
+        if step is None:
+            return None
+        started_s = time.monotonic()
+        result = await ensure_layer(self._workspace, step, below=below, origins=origins)
+        duration_s = time.monotonic() - started_s
+        if duration_s >= SLOW_S:
+            self._workspace.progress.show(f"done in {duration_s:.1f} s")
+        return result
+
+    def _announce(self, index: int, line: int, text: str) -> None:
+        label = ""
+        if len(self._stages) > 1:
+            label = self._stages[index].name or f"stage {index}"
+        self._workspace.progress.announce(text, line=line, stage=label)
+
+
+def _parse_triggers(base: Settings, from_line: int) -> list[Instruction]:
+    """Return the ONBUILD instructions of a base, as if they stood on the line of FROM."""
+    triggers: list[Instruction] = []
+    try:
+        for text in base.triggers:
+            triggers.extend(parse_instructions(text.split("\n")))
+    except BuildError as error:
+        raise BuildError(f"ONBUILD of the base: {error}", from_line) from error
+    return [replace(trigger, line=from_line) for trigger in triggers]
+
+
+def _require_sources(step: Copy, context: FileTree) -> None:
+    for source in step.sources:
+        if not has_wildcard(source):
+            context.require(clean_path(source))
+
+
+@contextmanager
+def _failing_at(instruction: Instruction) -> Iterator[None]:
+    """Turn the errors of an instruction into a BuildError with its name and line."""
+    try:
+        yield
+    except (ValueError, ImageError, StartError, OSError) as error:
+        raise BuildError(f"{instruction.name}: {_reason_of(error)}", instruction.line) from error
+
+
+def _reason_of(error: Exception) -> str:
+    if not (isinstance(error, OSError) and error.strerror):
+        return str(error)
+    return f"{error.filename}: {error.strerror}" if error.filename else error.strerror

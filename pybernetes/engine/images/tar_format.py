@@ -1,0 +1,57 @@
+"""The tar format of layers, for all that read or write them. It runs on a bare interpreter.
+
+Source: OCI image specification, layer.md; pax(1).
+"""
+
+import sys
+import tarfile
+from collections.abc import Iterator
+from tarfile import TarInfo
+from typing import IO, Any
+
+CHUNK_BYTES = 1 << 20
+"""How much of a file is held in memory at once."""
+ENCODING = "utf-8"
+ENCODING_ERRORS = "surrogateescape"
+"""Names and xattrs are any bytes, which this handler keeps unchanged."""
+END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
+PAX_XATTR = "SCHILY.xattr."
+"""The prefix of the PAX headers that hold extended attributes."""
+OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
+"""The prefixes of the xattrs that overlayfs trusts; a layer must not set them."""
+MAGIC_BYTES = 4
+GZIP_MAGIC = b"\x1f\x8b"
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
+ZSTD_SKIPPABLE_MAGIC = b"\x2a\x4d\x18"
+"""Follows the first byte of a skippable frame, which may precede the data."""
+
+
+def decompress(file: IO[bytes], magic: bytes) -> Any:
+    """Return the content of a file in gzip or zstd, given its first bytes; otherwise the file."""
+    if magic.startswith(GZIP_MAGIC):
+        from isal import igzip
+
+        return igzip.open(file, "rb")  # type: ignore[no-untyped-call]
+    if magic.startswith(ZSTD_MAGIC) or magic[1:].startswith(ZSTD_SKIPPABLE_MAGIC):
+        if sys.version_info >= (3, 14):
+            from compression import zstd
+        else:
+            from backports import zstd
+        return zstd.open(file, "rb")
+    return file
+
+
+def read_members(tar: tarfile.TarFile) -> Iterator[TarInfo]:
+    """Yield an archive's members in constant memory; tarfile's own iterator keeps them all."""
+    while (member := tar.next()) is not None:
+        tar.members.clear()  # type: ignore[attr-defined]
+        yield member
+
+
+def encode_header(header: TarInfo) -> bytes:
+    return header.tobuf(tarfile.PAX_FORMAT, ENCODING, ENCODING_ERRORS)
+
+
+def padding(size: int) -> bytes:
+    """Return the zeros that fill the last block of a member with this size."""
+    return bytes(-size % tarfile.BLOCKSIZE)

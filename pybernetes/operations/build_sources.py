@@ -1,0 +1,66 @@
+"""Chooses where a build finds its base images: as the cluster's nodes would."""
+
+import os
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from pybernetes.cluster import data_dirs
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.engine.builder.bases import ImageSources
+from pybernetes.engine.images.store import Store
+from pybernetes.services.nodeagent.core.images.sources import mirrors
+
+from . import images
+
+
+def open_image_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSources:
+    """Return the registries' settings, and a cluster's own images. Raises ClusterError."""
+    sources = _registry_sources(spec, always_pull=always_pull)
+    if spec is None:
+        return sources
+    runtime = "docker" if data_dirs.is_in_docker(spec.data_dir) else images.runtime_of(spec)
+    if runtime == "process":
+        store = Store(spec.image_store)
+        store.open()
+        return replace(sources, cluster=store)
+    if runtime in ("docker", "cri"):
+        return replace(sources, find_in_runtime=partial(images.saved_by_runtime, spec, runtime))
+    return sources
+
+
+def _registry_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSources:
+    env = dict(os.environ)
+    if spec:
+        env.update(spec.environment)
+    mirror_settings = _split_variable(env, "PYBERNETES_NODEAGENT_REGISTRY_MIRRORS")
+    insecure_registries = _split_variable(env, "PYBERNETES_NODEAGENT_INSECURE_REGISTRIES")
+    if spec and spec.kind_nodes and "registries" in spec.kind_nodes[0]:
+        kind_mirrors, kind_insecure_registries = spec.kind_nodes[0]["registries"]
+        mirror_settings += kind_mirrors
+        insecure_registries += kind_insecure_registries
+    try:
+        parsed_mirrors = mirrors(mirror_settings)
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
+    return ImageSources(
+        always_pull=always_pull,
+        insecure_registries=insecure_registries,
+        mirrors=parsed_mirrors,
+        docker_login=_docker_login(spec),
+    )
+
+
+def _split_variable(env: Mapping[str, str], name: str) -> list[str]:
+    return [item for item in env.get(name, "").split(",") if item]
+
+
+def _docker_login(spec: ClusterSpec | None) -> Path | None:
+    """Return the file with the cluster's logins, or else with the user's, if it exists."""
+    if spec and spec.docker_login:
+        path = Path(spec.docker_login)
+    else:
+        directory = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
+        path = Path(directory, "config.json")
+    return path if os.path.exists(path) else None
