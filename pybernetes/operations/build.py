@@ -17,6 +17,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.builder.bases import ImageSources
 from pybernetes.engine.builder.builder import build
 from pybernetes.engine.builder.cache import BuildCache
+from pybernetes.engine.builder.id_range import warn_of_stand_in_ids
 from pybernetes.engine.builder.progress import Progress
 from pybernetes.engine.builder.workspace import Request
 from pybernetes.engine.host import container_files, directory_locks
@@ -114,6 +115,7 @@ async def _build_into_file(
     async with builder.build(request) as image:
         with path.open("wb") as file:
             await export(builder.store, image, names, file)
+        warn_of_stand_in_ids(image, builder.store, builder.progress)
 
 
 @contextmanager

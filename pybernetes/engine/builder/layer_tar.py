@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from tarfile import TarInfo
 from typing import IO, NamedTuple
 
+from pybernetes.linux.users import Ids
+
 from ..images.layers import Pieces
 from ..images.tar_format import CHUNK_BYTES, END_OF_ARCHIVE, encode_header, padding
 from .path_limits import check_name
@@ -24,6 +26,8 @@ class LayerTar:
     def __init__(self, members: Iterator[Member]) -> None:
         self._members = members
         self._hash = hashlib.sha256()
+        self.highest_ids = Ids(uid=0, gid=0)
+        """The highest UID and the highest GID of the members so far."""
 
     @property
     def digest(self) -> str:
@@ -35,6 +39,10 @@ class LayerTar:
         for header, content in self._members:
             check_name(header.name)
             self._hash.update(_identity_of(header))
+            self.highest_ids = Ids(
+                uid=max(self.highest_ids.uid, header.uid),
+                gid=max(self.highest_ids.gid, header.gid),
+            )
             if has_headers:
                 yield encode_header(header)
             if content is not None:

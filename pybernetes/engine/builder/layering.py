@@ -26,6 +26,7 @@ from .copying import tar_of_path, tar_of_step
 from .core.mounts import RunMount
 from .core.steps import Copy, Run, Step
 from .file_trees import FileTree, image_tree
+from .id_range import warn_of_lost_ids
 from .layer_tar import LayerTar
 from .running import fit_for_overlay, run_step
 from .workspace import Workspace
@@ -110,12 +111,14 @@ class _LayerMaker:
             downloads = {url: await self._download(url, step, cleanup) for url in step.urls}
             origin = self._tree_of_origin(step.origin)
             new_pass = partial(tar_of_step, step, origin=origin, image=image, downloads=downloads)
-            digest = await self._digest_for_lookup(new_pass())
-            if cached := await self._find(self._key(digest)):
-                return cached
             tar = new_pass()
-            result = await self._store_tar(tar.pieces())
-        self._cache.add_step(self._key(tar.digest), result)
+            digest = await self._digest_for_lookup(tar)
+            result = await self._find(self._key(digest))
+            if result is None:
+                tar = new_pass()
+                result = await self._store_tar(tar.pieces())
+                self._cache.add_step(self._key(tar.digest), result)
+        warn_of_lost_ids(tar.highest_ids, self._store.owners, self._workspace.progress)
         return result
 
     async def _download(self, url: str, step: Copy, cleanup: ExitStack) -> Path:

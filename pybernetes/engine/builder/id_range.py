@@ -1,0 +1,66 @@
+"""Warns of owners that a build cannot keep, because its user namespace has no such IDs.
+
+The namespace's last ID stands in for all higher ones, in layers as in containers. A rootless pod
+has the same rule and so does not notice, but an archive takes that ID to other machines.
+"""
+
+import os
+from collections.abc import Iterator
+
+from pybernetes.linux import users
+from pybernetes.linux.users import Ids
+
+from ..host.owner_keeping import OwnerKeeping
+from ..images.store import StoredImage, UnpackingStore
+from .file_trees import FileTree, image_tree
+from .progress import Progress
+
+ADVICE = "build as root, or widen your ranges in /etc/subuid and /etc/subgid"
+
+
+def warn_of_lost_ids(highest: Ids, owners: OwnerKeeping, progress: Progress) -> None:
+    """Warn if the highest UID or GID that a step gives to a file is out of range."""
+    last = _last_ids(owners)
+    if last is None:
+        return
+    for kind, wanted_id, last_id in zip(("UID", "GID"), highest, last, strict=True):
+        if wanted_id > last_id:
+            progress.show_once(
+                f"warning: {kind} {wanted_id} is above this user's IDs, so its files get"
+                f" {last_id}; {ADVICE}"
+            )
+
+
+def warn_of_stand_in_ids(image: StoredImage, store: UnpackingStore, progress: Progress) -> None:
+    """Warn if an image has a file with the last ID; this may be slow.
+
+    For a file of a base image, of a RUN or of a cached step, the intended ID is no longer known.
+    """
+    last = _last_ids(store.owners)
+    if last is None:
+        return
+    tree = image_tree([store.layer(name) for name in image.layers], store.owners)
+    for path, owner in _file_owners(tree, directory=""):
+        if owner.uid == last.uid or owner.gid == last.gid:
+            progress.warn(
+                f"the archive gives {path} the owner {owner.uid}:{owner.gid}, because this user's"
+                f" last ID replaces every higher one; {ADVICE}"
+            )
+            return
+
+
+def _last_ids(owners: OwnerKeeping) -> Ids | None:
+    """Return the highest IDs that files can have; None if they can have all."""
+    last = users.last_ids()
+    if owners.are_recorded or min(last) == users.ID_MAX:
+        return None
+    return last
+
+
+def _file_owners(tree: FileTree, directory: str) -> Iterator[tuple[str, Ids]]:
+    for name, node in sorted(tree.children(directory).items()):
+        path = f"{directory}/{name}"
+        status = os.lstat(node.host_path)
+        yield path, Ids(status.st_uid, status.st_gid)
+        if node.is_directory:
+            yield from _file_owners(tree, path)
