@@ -96,7 +96,11 @@ def marker_path(path: str) -> str:
 
 
 def _create_marker(path: str) -> None:
-    os.close(os.open(path, os.O_CREAT | os.O_NOFOLLOW, MARKER_MODE))
+    descriptor = os.open(path, os.O_CREAT | os.O_NOFOLLOW, MARKER_MODE)
+    try:
+        os.fchmod(descriptor, MARKER_MODE)  # an archive has this mode, which no umask may change
+    finally:
+        os.close(descriptor)
 
 
 def _kernel_version() -> tuple[int, int]:

@@ -3,15 +3,18 @@
 import os
 import stat
 
+import pytest
+
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.linux.xattrs import ACCESS_ACL, DEFAULT_ACL, xattr_names
-from tests.support.shared_directories import share_with_colleagues
+from tests.support import odd_hosts
 
 
+@pytest.mark.needs("root", "setfacl")
 def test_a_new_layer_inherits_nothing_from_an_existing_store(tmp_path):
     store = LayerStore(tmp_path)
     store.open()
-    share_with_colleagues(tmp_path / "making")
+    odd_hosts.prepare("lax", tmp_path / "making")
     with store.temporary() as (directory, _lock):
         created = directory / "app"
         created.mkdir()
