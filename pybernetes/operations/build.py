@@ -6,6 +6,7 @@ It may move this process into new namespaces, so only a command's own process ca
 import asyncio
 import glob
 import os
+import signal
 import stat
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, contextmanager, suppress
@@ -124,6 +125,8 @@ def _prepare_builder(
 ) -> Iterator[_Builder]:
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
+    # If the caller has left SIGCHLD ignored, the kernel would discard the children's exit codes.
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     # Directories are chosen first, while this process still has the user's own IDs.
     cache_directory = _lasting_cache_directory(spec)
     sources = open_image_sources(spec, always_pull=always_pull)

@@ -89,3 +89,11 @@ def test_an_odd_host_builds_the_same_image_as_a_plain_one(mode):
         own_store = (f"PYBERNETES_DATA_DIR={data_dir}", "PYBERNETES_IMAGE_STORE=private")
         assert build(project, shell, own_store) == expected
         assert (data_dir / "images/builds").is_dir()
+
+
+def test_a_caller_that_ignores_sigchld_can_build():
+    with project_in("rootless") as project:
+        project.write("FROM BASE", "RUN touch /made")
+        caller = (*project.prefix, "env", "--ignore-signal=CHLD")
+        run(*caller, PYBERNETES, "build", f"--output={project.archive}", project.context)
+        assert "/made" in project.image
