@@ -36,3 +36,13 @@ def test_a_rootless_build_warns_of_such_files_of_its_base_and_its_commands():
         assert "warning: the archive gives /tmp/made the owner 65536:" in project.build()
         project.write("FROM BASE", "COPY --chown=65535 Dockerfile /")
         assert "warning" not in project.build()
+
+
+def test_a_wider_range_keeps_them_after_a_prune():
+    with project_in("rootless") as project:
+        project.write("FROM scratch", COPY)
+        project.build()
+        project.user.set_subordinate_ids(200_000)
+        project.run("images", "prune")
+        assert "warning" not in project.build()
+        assert project.image["/settings"].startswith("100001:100002 ")
