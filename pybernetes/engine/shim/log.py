@@ -8,8 +8,8 @@ Source: containerd, internal/cri/io/logger.go (redirectLogs).
 
 import os
 import time
+from collections.abc import Iterable
 from contextlib import suppress
-from functools import lru_cache
 
 LINE_BYTES_MAX = 16 << 10
 """A longer line is split into several entries."""
@@ -51,10 +51,11 @@ class Log:
         if not tagged_texts:
             return
         stream_name = stream.encode()
-        timestamps = self._take_timestamps(len(tagged_texts))
+        times_ns = self._take_timestamps(len(tagged_texts))
+        timestamps = _format_times(times_ns)
         entries = [
-            b"%s %s %s\n" % (_format_time(time_ns), stream_name, text)
-            for time_ns, text in zip(timestamps, tagged_texts, strict=True)
+            b"%s %s %s\n" % (timestamp, stream_name, text)
+            for timestamp, text in zip(timestamps, tagged_texts, strict=True)
         ]
         with suppress(OSError):  # a full disk loses the entries, but must not end the container
             self._append(b"".join(entries))
@@ -133,14 +134,18 @@ def _split_line(line: bytes, *, last_tag: bytes) -> list[bytes]:
 
 def now() -> str:
     """Return the time as RFC 3339 with nanoseconds."""
-    return _format_time(time.time_ns()).decode()
+    (timestamp,) = _format_times([time.time_ns()])
+    return timestamp.decode()
 
 
-def _format_time(time_ns: int) -> bytes:
-    seconds, nanoseconds = divmod(time_ns, SECOND_NS)
-    return b"%s.%09dZ" % (_format_second(seconds), nanoseconds)
-
-
-@lru_cache(maxsize=1)
-def _format_second(seconds: int) -> bytes:
-    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)).encode()
+def _format_times(times_ns: Iterable[int]) -> list[bytes]:
+    timestamps = []
+    formatted_second = None
+    date_and_time = b""
+    for time_ns in times_ns:
+        second, nanoseconds = divmod(time_ns, SECOND_NS)
+        if second != formatted_second:  # strftime is too slow to call for each entry
+            date_and_time = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(second)).encode()
+            formatted_second = second
+        timestamps.append(b"%s.%09dZ" % (date_and_time, nanoseconds))
+    return timestamps
