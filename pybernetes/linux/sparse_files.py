@@ -16,7 +16,9 @@ def data_ranges(descriptor: int, size: int) -> Iterator[range]:
             start = os.lseek(descriptor, end, os.SEEK_DATA)
             end = min(size, os.lseek(descriptor, start, os.SEEK_HOLE))
         except OSError as error:
-            if error.errno != errno.ENXIO:  # ENXIO: there is no more data
+            if error.errno == errno.EINVAL:  # the file system cannot tell, as in gVisor
+                yield range(end, size)
+            elif error.errno != errno.ENXIO:  # ENXIO: there is no more data
                 raise
             return
         if start < end:
