@@ -18,7 +18,8 @@ def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
 
     `locate` returns the path under which this process finds a file of the image.
     """
-    if not spec.layers:
+    is_resolved = spec.uid is not None and spec.gid is not None and spec.strict_groups
+    if is_resolved or not spec.layers:
         return spec
     wanted = spec.user if spec.uid is None else str(spec.uid)
     user_name, _, group_name = wanted.partition(":")
@@ -32,6 +33,7 @@ def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
         uid=user.uid,
         gid=gid if spec.gid is None else spec.gid,
         groups=sorted(groups),
+        strict_groups=True,
     )
 
 

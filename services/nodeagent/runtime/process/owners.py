@@ -10,11 +10,8 @@ import os
 import stat
 from collections.abc import Sequence
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 
-from pybernetes.engine import spec as engine
-from pybernetes.engine.container_user import with_resolved_user
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.host import container_files, user_namespace, volume_owners
 from pybernetes.engine.images.store import Store, has_owners
@@ -44,6 +41,9 @@ async def adapted(spec: Spec, mounts: Sequence[BoundMount], store: Store, locks:
 
     The copies stay locked until `locks` is closed. Raises StartError.
     """
+    user = Ids(user_namespace.nearest_uid(spec.uid or 0), user_namespace.nearest_gid(spec.gid or 0))
+    if user.uid == 0:  # root may use the files of every user
+        return spec
     is_root = spec.mode.is_host_root
     is_real = is_root or (spec.real_ids and user_namespace.has_subordinate_ids())
     layers = [Path(each) for each in spec.layers]
@@ -54,8 +54,6 @@ async def adapted(spec: Spec, mounts: Sequence[BoundMount], store: Store, locks:
             volumes = set(filter(volume_owners.has_one_owner, volumes))
         else:
             volumes = {it for it in volumes if volume_owners.has_real_ids(it) is (not is_real)}
-        if not (needs_copy or volumes) or not (user := await in_thread(_user, spec, layers)).uid:
-            return spec  # root may use the files of every user
         old, new = (ROOT, user) if is_real else (user, ROOT)
         for volume in sorted(volumes):
             await in_thread(container_files.run_as_root, "convert", volume, *old, *new)
@@ -67,20 +65,3 @@ async def adapted(spec: Spec, mounts: Sequence[BoundMount], store: Store, locks:
         text = f"cannot give the files of the image and the volumes to the user: {error}"
         raise StartError("CreateContainerError", text) from error
     return spec._replace(layers=[str(each) for each in layers])
-
-
-def _user(spec: Spec, layers: Sequence[Path]) -> Ids:
-    """Return the IDs that own the files of the container's user; root's if it has no such user."""
-    try:
-        resolved = with_resolved_user(spec, partial(_in_layers, layers))
-    except engine.StartError:  # the shim reports it
-        return ROOT
-    uid, gid = resolved.uid or 0, resolved.gid or 0
-    return Ids(user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))
-
-
-def _in_layers(layers: Sequence[Path], path: str) -> str:
-    """Return the topmost layer's regular file at `path`, or an empty one."""
-    candidates = (f"{os.path.realpath(layer)}{path}" for layer in layers)
-    found = (each for each in candidates if os.path.realpath(each) == each and os.path.isfile(each))
-    return next(found, os.devnull)

@@ -64,6 +64,7 @@ from ..protocol import (
 from ..sandbox_files import ETC
 from . import network, owners, rootless
 from .files import PodFiles, with_limits
+from .image_user import with_image_user
 from .images import LocalImages
 from .modes import mode_of, refuse
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
@@ -286,6 +287,8 @@ class ProcessRuntime(ContainerRuntime):
             self._config, config, restriction, has_own_root=own_root, can_trace=can_trace
         )
         spec = spec_of(mode, self._config, self._settings, sandbox, config, image)
+        if image:
+            spec = await in_thread(with_image_user, spec, self.owners)
         if config.target and (target := self._running(uid, config.target).started()):
             spec = spec._replace(pidns=spec.pidns or f"/proc/{target.pid}/ns/pid")
         if uid in self._mounted:  # the shim keeps them while no agent runs
