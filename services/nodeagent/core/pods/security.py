@@ -67,6 +67,14 @@ def is_privileged(container: Container) -> bool:
     return bool(container.security_context and container.security_context.privileged)
 
 
+def user_of_image(configured: str) -> str:
+    """Return the name or UID in an image's `USER`. A pod never gets the group after a colon.
+
+    Source: kubelet, getImageUser; containerd, getUserFromImage.
+    """
+    return configured.partition(":")[0] or "0"
+
+
 def non_root_violation(user: int | None, image_user: str | None) -> str:
     """Return why a runAsNonRoot container may not start; empty if it may.
 
@@ -76,13 +84,13 @@ def non_root_violation(user: int | None, image_user: str | None) -> str:
         return "" if user else "container's runAsUser breaks non-root policy"
     if image_user is None:  # the fake runtime has no images
         return ""
-    name = image_user.partition(":")[0]
-    if name and not name.isdecimal():
+    name = user_of_image(image_user)
+    if not name.isdecimal():
         return (
             f"container has runAsNonRoot and image has non-numeric user ({name}),"
             " cannot verify user is non-root"
         )
-    return "" if int(name or 0) else "container has runAsNonRoot and image will run as root"
+    return "" if int(name) else "container has runAsNonRoot and image will run as root"
 
 
 def _profile(profile: SeccompProfile | AppArmorProfile | None) -> str:

@@ -12,7 +12,7 @@ from pybernetes.rpc.cri import v1_pb2 as pb
 
 from ...config import Config
 from ...core.pods.observed import ContainerRun, Image, Limits, Phase
-from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security
+from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security, user_of_image
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 
@@ -194,14 +194,11 @@ def _security(
     )
     if config.strict_groups:
         context.supplemental_groups_policy = pb.Strict
-    if config.user is not None:
-        context.run_as_user.value = config.user
-    elif config.group is not None:  # CRI rejects a group without a user
-        user = image.user.partition(":")[0] or "0"
-        if user.isdecimal():
-            context.run_as_user.value = int(user)
-        else:
-            context.run_as_username = user
+    user = user_of_image(image.user) if config.user is None else str(config.user)
+    if user.isdecimal():
+        context.run_as_user.value = int(user)
+    else:
+        context.run_as_username = user
     if config.group is not None:
         context.run_as_group.value = config.group
     if security.apparmor:

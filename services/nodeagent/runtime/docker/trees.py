@@ -13,7 +13,7 @@ from pybernetes.machinery import timestamps
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import START_ERROR, START_ERROR_CODE, ContainerRun, Limits, Phase
-from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security
+from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security, user_of_image
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..oom import attainable
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
@@ -129,9 +129,8 @@ def container_tree(
         tree["Cmd"] = list(config.args)
     if config.working_dir:
         tree["WorkingDir"] = config.working_dir
-    if config.user is not None or config.group is not None:
-        user = image_user.partition(":")[0] or "0" if config.user is None else config.user
-        tree["User"] = f"{user}" if config.group is None else f"{user}:{config.group}"
+    user = user_of_image(image_user) if config.user is None else str(config.user)
+    tree["User"] = user if config.group is None else f"{user}:{config.group}"
     return tree
 
 

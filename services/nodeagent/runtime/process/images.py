@@ -30,6 +30,7 @@ from ...config import Config
 from ...core.images.pull_secrets import may_use
 from ...core.images.sources import NEVER, mirrors, wants_image
 from ...core.pods.observed import Image
+from ...core.pods.security import user_of_image
 from ...host import private_dirs
 from ..protocol import ContainerConfig, EmitEvent, StartError
 from ..pulling import Pulls, reference_of
@@ -69,7 +70,7 @@ class ImageRoot:
             argv=argv,
             env={"PATH": STANDARD_PATH, **spec.env, **image_config.env, **config.env},
             working_dir=config.working_dir or image_config.working_dir,
-            user=image_config.user,
+            user=user_of_image(image_config.user),
             stop_signal=config.stop_signal or image_config.stop_signal,
         )
 
