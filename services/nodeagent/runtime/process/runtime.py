@@ -8,7 +8,7 @@ import asyncio
 import os
 import socket
 from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
 from functools import partial
 from hashlib import sha256
@@ -36,7 +36,7 @@ from pybernetes.engine.shim.protocol import ENTER
 from pybernetes.engine.spec import Spec
 from pybernetes.engine.stopping import ignores_stop_signal, stop
 from pybernetes.linux import high_ports
-from pybernetes.linux.pids import exit_descriptor, terminate
+from pybernetes.linux.pids import terminate
 from pybernetes.linux.rootless_network import RootlessNetwork, failure
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.uninterrupted import finish, in_thread
@@ -63,6 +63,7 @@ from ..protocol import (
 )
 from ..sandbox_files import ETC
 from . import network, owners, rootless
+from .exit_watcher import ExitWatcher
 from .files import PodFiles, with_limits
 from .image_user import with_image_user
 from .images import LocalImages
@@ -109,9 +110,7 @@ class ProcessRuntime(ContainerRuntime):
         self._network = asyncio.Lock()
         self._engine = Engine(self._root)
         self._on_change: OnChange = lambda _uid: None
-        self._watched: dict[Path, int] = {}
-        self._to_watch: dict[Container, str] = {}
-        """The pod UID of each started run that is not watched yet, for lack of descriptors."""
+        self._exits = ExitWatcher(self._on_exit)
 
     async def start(self, on_change: OnChange) -> None:
         """Create the pod network, and watch the containers that are still running."""
@@ -129,8 +128,8 @@ class ProcessRuntime(ContainerRuntime):
         if not is_first:
             await kill_unfinished(self._root, _pause_pids)
         for uid in await self.pods():
-            for files in PodFiles(self._root / uid).all_runs():
-                self._watch(uid, files)
+            for run in PodFiles(self._root / uid).all_runs():
+                self._exits.watch(uid, run)
             for layer in PodFiles(self._root / uid).volume_layers():
                 if (lock := await in_thread(self._images.store.hold, layer)) is not None:
                     volumes = self._mounted.setdefault(uid, {"": ExitStack()})
@@ -142,11 +141,7 @@ class ProcessRuntime(ContainerRuntime):
         await asyncio.get_running_loop().create_future()
 
     async def close(self) -> None:
-        for descriptor in self._watched.values():
-            asyncio.get_running_loop().remove_reader(descriptor)
-            os.close(descriptor)
-        self._watched.clear()
-        self._to_watch.clear()
+        self._exits.close()
         for uid in [*self._mounted]:
             for locks in self._mounted.pop(uid).values():
                 locks.close()
@@ -160,7 +155,7 @@ class ProcessRuntime(ContainerRuntime):
         return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
 
     async def inspect(self, uid: str) -> Observed:
-        self._watch_started(uid)
+        self._exits.watch_pending(uid)
         observed = PodFiles(self._root / uid).observe()
         if isinstance(self._clock, MovableClock) and self._clock.offset:
             return observed.with_times(self._clock.shown_at)  # the files have the system's time
@@ -317,15 +312,7 @@ class ProcessRuntime(ContainerRuntime):
         """Wait until a container's process runs, and watch for its exit."""
         with _failing("RunContainerError"):
             await self._engine.start(run)
-        self._to_watch[run] = uid
-        with suppress(OSError):  # the container has started; the next `inspect` tries again
-            self._watch_started(uid)
-
-    def _watch_started(self, uid: str) -> None:
-        for run in [run for run, owner in self._to_watch.items() if owner == uid]:
-            if not self._watch(uid, run):
-                self._on_change(uid)
-            del self._to_watch[run]
+        self._exits.add_started(uid, run)
 
     async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
         await self._images.pull_early(config, emit)
@@ -367,7 +354,7 @@ class ProcessRuntime(ContainerRuntime):
         files = PodFiles(self._root / uid)
         for run in files.all_runs():
             await self.stop_container(uid, run.path.parent.name, 0)
-            self._unwatch(run.path)
+            self._exits.forget(run)
         await self.release_network(uid)
         for locks in self._mounted.pop(uid, {}).values():
             locks.close()
@@ -456,29 +443,9 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return running[-1]
 
-    def _watch(self, uid: str, files: Container) -> bool:
-        """Call `on_change` when the run exits; return False if it has already exited."""
-        if (state := files.running()) is None:
-            return False
-        try:
-            descriptor = exit_descriptor(state.shim)
-        except ProcessLookupError:
-            return False
-
-        def on_exit() -> None:
-            self._unwatch(files.path)
-            self._images.release()
-            self._on_change(uid)
-
-        self._watched[files.path] = descriptor
-        asyncio.get_running_loop().add_reader(descriptor, on_exit)
-        return True
-
-    def _unwatch(self, path: Path) -> None:
-        descriptor = self._watched.pop(path, None)
-        if descriptor is not None:
-            asyncio.get_running_loop().remove_reader(descriptor)
-            os.close(descriptor)
+    def _on_exit(self, uid: str) -> None:
+        self._images.release()
+        self._on_change(uid)
 
 
 @contextmanager
