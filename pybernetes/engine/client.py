@@ -39,9 +39,8 @@ of a pause process or a tracer. The locale decides how paths are encoded.
 class Engine:
     """Runs containers below `root`. The fork server exits with this process; the shims do not."""
 
-    def __init__(self, root: Path, *, stderr: int | None = None) -> None:
+    def __init__(self, root: Path) -> None:
         self._root = root
-        self._stderr = stderr
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
         self._has_namespaces = False
@@ -59,7 +58,6 @@ class Engine:
                 [sys.executable, "-I", "-S", str(SHIM), SERVE, str(self._root), ARGV_PADDING],
                 stdin=shim_socket.fileno(),
                 stdout=subprocess.DEVNULL,
-                stderr=self._stderr,
                 env={name: os.environ[name] for name in SERVER_VARIABLES if name in os.environ},
                 start_new_session=True,
             )

@@ -1,6 +1,5 @@
 """Runs one build: acquires what its steps share, builds the target, and releases it all."""
 
-import subprocess
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 
@@ -33,7 +32,7 @@ async def build(
     cache = BuildCache(store.layers)
     with ExitStack() as layer_locks:
         await layers.ensure_empty(store, layer_locks)
-        engine = Engine(cache.path, stderr=subprocess.DEVNULL)  # its one warning is for pods
+        engine = Engine(cache.path)
         workspace = Workspace(
             request=request,
             cache=cache,

@@ -33,9 +33,7 @@ def serve() -> None:
     os.chdir("/")
     inherited.forget_shell()
     prctl.set_name("pybernetes-shim")
-    if not host_secrets.can_mask():  # the forks inherit the cached result
-        text = "namespaces are not allowed here: containers can read all files of this user\n"
-        sys.stderr.write(text)
+    host_secrets.can_mask()  # so that the forks inherit the cached result
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
     # A collection in a fork would write to the shared pages, and thereby copy them.
     gc.disable()

@@ -38,6 +38,7 @@ from pybernetes.engine.stopping import ignores_stop_signal, stop
 from pybernetes.linux import high_ports
 from pybernetes.linux.pids import terminate
 from pybernetes.linux.rootless_network import RootlessNetwork, failure
+from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.uninterrupted import finish, in_thread
 
@@ -70,6 +71,8 @@ from .images import LocalImages
 from .modes import mode_of, refuse
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
 from .spec import spec_of
+
+log = get_logger("process-runtime")
 
 
 class ProcessRuntime(ContainerRuntime):
@@ -110,6 +113,7 @@ class ProcessRuntime(ContainerRuntime):
         self._network = asyncio.Lock()
         self._engine = Engine(self._root)
         self._on_change: OnChange = lambda _uid: None
+        self._has_reported_restriction = False
         self._exits = ExitWatcher(self._on_exit)
 
     async def start(self, on_change: OnChange) -> None:
@@ -266,7 +270,12 @@ class ProcessRuntime(ContainerRuntime):
         emit: EmitEvent,
     ) -> Spec:
         """Choose a container's image and mode, and report their limitations. Raises StartError."""
-        uid, restriction, image = files.path.name, await self._restriction(), None
+        uid = files.path.name
+        image = None
+        restriction = await self._restriction()
+        if restriction and not self._has_reported_restriction:
+            self._has_reported_restriction = True
+            log.warning("containers may read all files of this user", why=restriction.cause)
         can_trace = bool(restriction) and self.shares_network and await self._engine.can_trace()
         lacks_network = self.shares_network and not sandbox.get("host_network")
         # A tracer stands in for a pod network that has failed.
