@@ -42,13 +42,13 @@ def with_home(spec: Spec) -> Spec:
     if not spec.layers or spec.env.get("HOME"):
         return spec
     user = _find_user(str(spec.uid), read_passwd(PASSWD))
-    return spec._replace(env={**spec.env, "HOME": user.home or "/"})
+    return spec._replace(env={**spec.env, "HOME": user.home})
 
 
 def _find_user(name: str, users: Sequence[PasswdEntry]) -> PasswdEntry:
     """Look up a name or a UID. A UID needs no entry, and then has root's group."""
     if is_id(name):
-        unlisted = PasswdEntry(name="", uid=int(name), gid=0, home="")
+        unlisted = PasswdEntry(name="", uid=int(name), gid=0, home="/")
         return next((user for user in users if user.uid == unlisted.uid), unlisted)
     for user in users:
         if user.name == name:

@@ -82,7 +82,8 @@ class _TracedRoot:
 def _mount_shared_memory(root: Root, spec: Spec) -> None:
     directory = spec.shm or f"{os.path.dirname(spec.ports)}/shm"
     if not os.path.exists(directory):
-        _create_directory(os.fsencode(directory), mode=0o1777)
+        os.makedirs(directory, exist_ok=True)
+        _give_to_root(os.fsencode(directory), mode=stat.S_IFDIR | 0o1777)
     _mount(root, "/dev/shm", directory)
 
 
@@ -108,13 +109,21 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
     host_path = root.on_host(file.path)
     if not os.path.lexists(host_path):
         if is_directory:
-            _create_directory(host_path, mode=0o755)
+            os.makedirs(host_path, exist_ok=True)
+            _give_to_root(host_path, mode=stat.S_IFDIR | 0o755)
         else:
             os.close(os.open(host_path, os.O_CREAT, 0o644))
+            _give_to_root(host_path, mode=stat.S_IFREG | 0o644)
     return file.path
 
 
-def _create_directory(host_path: bytes, *, mode: int) -> None:
-    """Create a directory that belongs to the container's root."""
-    os.makedirs(host_path, exist_ok=True)
-    ownership_records.write(host_path, Ownership(uid=0, gid=0, mode=stat.S_IFDIR | mode))
+def _give_to_root(host_path: bytes, *, mode: int) -> None:
+    """Record a new file as the container's root's. A setgid directory passes its group on."""
+    parent_path = os.path.dirname(host_path)
+    parent = ownership_records.read(parent_path, os.stat(parent_path).st_mode)
+    gid = 0
+    if parent and parent.mode & stat.S_ISGID:
+        gid = parent.gid
+        if stat.S_ISDIR(mode):
+            mode |= stat.S_ISGID
+    ownership_records.write(host_path, Ownership(uid=0, gid=gid, mode=mode))
