@@ -20,6 +20,8 @@ ACCEPTED = (
     "application/vnd.oci.image.manifest.v1+json",
     "application/vnd.docker.distribution.manifest.v2+json",
 )
+DOCUMENT_BYTES_MAX = 4 << 20
+"""The size limit of a manifest or config, as in registries."""
 LAYERS_MAX = 127
 """Maximum layers per image: Docker's limit; the kernel accepts a few more."""
 NAME_CHARACTERS = 24
@@ -100,7 +102,7 @@ def parse(document: Any) -> Manifest:
 def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
     """Return the digests of the uncompressed layers from an image config, base layer first."""
     raw_ids = _mapping(_mapping(config).get("rootfs")).get("diff_ids", [])
-    ids = tuple(_digest(each) for each in _sequence(raw_ids))
+    ids = tuple(parse_digest(each) for each in _sequence(raw_ids))
     if len(ids) != layers:
         raise ImageError(
             f"the image config lists {len(ids)} layers, but the manifest lists {layers}"
@@ -132,10 +134,10 @@ def _blob(tree: Any) -> Blob:
     size = descriptor.get("size")
     if not isinstance(size, int) or size < 0:
         raise ImageError(f"invalid size {size!r} in the manifest")
-    return Blob(_digest(descriptor.get("digest")), size)
+    return Blob(parse_digest(descriptor.get("digest")), size)
 
 
-def _digest(text: Any) -> str:
+def parse_digest(text: Any) -> str:
     if not isinstance(text, str) or not DIGEST.fullmatch(text):
         raise ImageError(f"{text!r} is not a supported digest (sha256)")
     return text

@@ -1,35 +1,37 @@
-"""Image archives from `docker save` and `podman save`, and OCI layouts, compressed or not.
+"""Reads the images in an archive of `docker save` or `podman save`, or in an OCI layout.
+
+Manifests and configs are checked against their digests here, and layers when they are unpacked.
 
 Source: OCI image specification, image-layout.md; Docker's format adds a manifest.json.
 """
 
 import json
-import tarfile
-from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
-from functools import partial
+import os
+import re
+from collections.abc import AsyncGenerator, Mapping
 from pathlib import Path
-from shutil import copyfileobj
-from tempfile import TemporaryFile
-from typing import IO, Any
+from typing import Any, Final
 
+from pybernetes.formats.go_json import unmarshal
 from pybernetes.primitives.dataclass import dataclass
 
-from ..core import manifests
-from ..core.manifests import Blob, ImageError, Manifest
-from ..core.references import parse
+from ..core import manifests, references
+from ..core.manifests import DOCUMENT_BYTES_MAX, Blob, ImageError, Manifest
 from .add import add_image
+from .archive_files import DamagedArchive, MissingFile, OpenFile, open_files
 from .store import UnpackingStore
-from .tar_format import CHUNK_BYTES, decompress
+from .tar_format import CHUNK_BYTES
 
-DOCKER, OCI = "manifest.json", "index.json"
+DOCKER_LIST = "manifest.json"
+DOCKER_LIST_SHAPE: Final = [{"Config": str, "RepoTags": [str], "Layers": [str]}]
+OCI_INDEX = "index.json"
+OCI_INDEX_SHAPE: Final = {
+    "manifests": [{"digest": str, "size": int, "platform": object, "annotations": {str: str}}]
+}
 FULL_NAME = "io.containerd.image.name"
-SHORT_NAME = "org.opencontainers.image.ref.name"
+NAME_OR_TAG = "org.opencontainers.image.ref.name"
 """The OCI annotation that holds either a full image reference or only a tag."""
-DOCUMENT_BYTES_MAX = 4 << 20
-
-Open = Callable[[str], IO[bytes]]
-"""Opens a file in an archive by name; raises KeyError if it is missing."""
+NAMED_BY_DIGEST = re.compile(r"(?:blobs/sha256/|sha256:)?(?P<hex>[0-9a-f]{64})(?:\.json)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,72 +41,8 @@ class ArchivedImage:
     names: tuple[str, ...]
     """The image's fully qualified names; may be empty."""
     manifest: Manifest
-    """A blob's `digest` holds either its digest or its file name in the archive."""
+    """A layer's `digest` holds either its digest or its file name in the archive."""
     config: Any
-
-
-class Archive:
-    """An open image archive."""
-
-    def __init__(self, open: Open, machine: str) -> None:
-        self._open = open
-        self._machine = machine
-
-    def images(self) -> Iterator[ArchivedImage]:
-        """Yield every image for this machine. Raises ImageError."""
-        try:
-            entries = self._read(DOCKER)
-        except KeyError:
-            yield from self._layout()
-            return
-        for each in entries:
-            manifests.check_layer_count(len(each["Layers"]))
-            layers = tuple(Blob(name, self._size(name)) for name in each["Layers"])
-            with self._open(each["Config"]) as file:
-                data = file.read(DOCUMENT_BYTES_MAX)
-            config = Blob(manifests.digest_of(data), len(data))
-            names = tuple(str(parse(tag)) for tag in each.get("RepoTags") or ())
-            yield ArchivedImage(names, Manifest(config, layers), json.loads(data))
-
-    def _layout(self) -> Iterator[ArchivedImage]:
-        """Yield the images of an OCI layout: those with a name, or the one for this machine."""
-        try:
-            index = self._read(OCI)
-        except KeyError:
-            raise ImageError(f"the archive contains neither {DOCKER} nor {OCI}") from None
-        named_manifests = [
-            each for each in index["manifests"] if _name(each.get("annotations") or {})
-        ]
-        for each in named_manifests or [index]:
-            names = _name(each.get("annotations") or {})
-            document = self._blob(each["digest"]) if named_manifests else each
-            while (platform_manifest := manifests.choose(document, self._machine)) is not None:
-                document = self._blob(platform_manifest.digest)
-            manifest = manifests.parse(document)
-            yield ArchivedImage(names, manifest, self._blob(manifest.config.digest))
-
-    async def content(self, blob: Blob) -> AsyncGenerator[bytes, None]:
-        """Yield a blob's data in chunks."""
-        with self._open(_blob_path(blob.digest)) as file:
-            while data := file.read(CHUNK_BYTES):
-                yield data
-
-    def _blob(self, digest: str) -> Any:
-        try:
-            return self._read(_blob_path(digest), digest)
-        except KeyError:
-            raise ImageError(f"{digest} is missing from the archive") from None
-
-    def _read(self, name: str, digest: str = "") -> Any:
-        with self._open(name) as file:
-            data = file.read(DOCUMENT_BYTES_MAX)
-        if digest and manifests.digest_of(data) != digest:
-            raise ImageError(f"{name} is damaged")
-        return json.loads(data)
-
-    def _size(self, name: str) -> int:
-        with self._open(name) as file:
-            return file.seek(0, 2)
 
 
 async def load(store: UnpackingStore, path: Path, machine: str, name: str = "") -> list[str]:
@@ -112,66 +50,125 @@ async def load(store: UnpackingStore, path: Path, machine: str, name: str = "") 
 
     `name` overrides the name of a single-image archive.
     """
-    loaded: list[str] = []
-    with open_archive(path, machine) as archive:
-        for each in archive.images():
-            names = (str(parse(name)),) if name else each.names
+    loaded_names: list[str] = []
+    with open_files(path) as open_file:
+        archive = Archive(open_file, machine)
+        for image in archive.images():
+            names = (str(references.parse(name)),) if name else image.names
             if not names:
                 raise ImageError("the image has no name in its archive: set one with --as")
-            await add_image(store, each.manifest, each.config, names, archive.content)
-            loaded += names
-    return loaded
+            await add_image(store, image.manifest, image.config, names, archive.read_blob)
+            loaded_names += names
+    return loaded_names
 
 
-@contextmanager
-def open_archive(path: Path, machine: str) -> Iterator[Archive]:
-    """Open an archive: a directory or a tar file, possibly compressed. Raises ImageError."""
-    with ExitStack() as stack:
-        if path.is_dir():
-            yield Archive(partial(_in_directory, path), machine)
-            return
-        file: IO[bytes] = stack.enter_context(path.open("rb"))
-        magic = file.read(4)
-        file.seek(0)
-        if (stream := decompress(file, magic)) is not file:
-            decompressed = stack.enter_context(TemporaryFile())
-            copyfileobj(stream, decompressed, CHUNK_BYTES)
-            decompressed.seek(0)
-            file = decompressed
+class Archive:
+    """An open image archive. Its methods raise ImageError."""
+
+    def __init__(self, open_file: OpenFile, machine: str) -> None:
+        self._open = open_file
+        self._machine = machine
+
+    def images(self) -> list[ArchivedImage]:
+        """Return every image for this machine."""
         try:
-            tar = stack.enter_context(tarfile.open(fileobj=file, mode="r:"))
-        except tarfile.TarError as error:
-            raise ImageError(f"{path} is not an image archive: {error}") from error
-        yield Archive(partial(_in_tar, tar), machine)
+            entries = self._read_json(DOCKER_LIST, DOCKER_LIST_SHAPE)
+        except MissingFile:
+            return self._oci_images()
+        if not entries:
+            raise DamagedArchive(f"{DOCKER_LIST} lists no image")
+        return [self._docker_image(entry) for entry in entries]
+
+    async def read_blob(self, blob: Blob) -> AsyncGenerator[bytes, None]:
+        """Yield a blob's data in chunks."""
+        with self._open(_blob_path(blob.digest)) as file:
+            while chunk := file.read(CHUNK_BYTES):
+                yield chunk
+
+    def _docker_image(self, entry: Mapping[str, Any]) -> ArchivedImage:
+        config_file = entry.get("Config")
+        if not config_file:
+            raise DamagedArchive(f"an image in {DOCKER_LIST} has no Config")
+        layer_files = entry.get("Layers", [])
+        manifests.check_layer_count(len(layer_files))
+        config = self._read_document(config_file)
+        return ArchivedImage(
+            names=tuple(_qualified_name(tag) for tag in entry.get("RepoTags", [])),
+            manifest=Manifest(
+                config=Blob(manifests.digest_of(config), len(config)),
+                layers=tuple(Blob(name, self._size_of(name)) for name in layer_files),
+            ),
+            config=_parse_json(config_file, config),
+        )
+
+    def _oci_images(self) -> list[ArchivedImage]:
+        """Return the images that have a name, or else the one for this machine."""
+        try:
+            index = self._read_json(OCI_INDEX, OCI_INDEX_SHAPE)
+        except MissingFile:
+            raise ImageError(
+                f"the archive contains neither {DOCKER_LIST} nor {OCI_INDEX}:"
+                " it is truncated, or not an image archive"
+            ) from None
+        named_images = []
+        for descriptor in index.get("manifests", []):
+            if name := _annotated_name(descriptor.get("annotations", {})):
+                digest = manifests.parse_digest(descriptor.get("digest"))
+                document = self._read_json(_blob_path(digest))
+                named_images.append(self._oci_image(document, names=(name,)))
+        return named_images or [self._oci_image(index, names=())]
+
+    def _oci_image(self, document: Any, names: tuple[str, ...]) -> ArchivedImage:
+        """Follow indexes, which may list other indexes, to the image for this machine."""
+        while platform_manifest := manifests.choose(document, self._machine):
+            document = self._read_json(_blob_path(platform_manifest.digest))
+        manifest = manifests.parse(document)
+        config = self._read_json(_blob_path(manifest.config.digest))
+        return ArchivedImage(names, manifest, config)
+
+    def _read_json(self, name: str, shape: object = object) -> Any:
+        return _parse_json(name, self._read_document(name), shape)
+
+    def _read_document(self, name: str) -> bytes:
+        """Read a small file, and verify it if its name is a digest."""
+        with self._open(name) as file:
+            data = file.read(DOCUMENT_BYTES_MAX)
+        digest = manifests.digest_of(data)
+        expected = NAMED_BY_DIGEST.fullmatch(name)
+        if expected and digest != f"sha256:{expected['hex']}":
+            raise DamagedArchive(f"{name} has the wrong digest {digest}")
+        return data
+
+    def _size_of(self, name: str) -> int:
+        with self._open(name) as file:
+            return file.seek(0, os.SEEK_END)
 
 
-def _in_directory(root: Path, name: str) -> IO[bytes]:
-    path = (root / name).resolve()
+def _parse_json(name: str, data: bytes, shape: object = object) -> Any:
     try:
-        if not path.is_relative_to(root.resolve()):
-            raise ImageError(f"{name} points outside {root}")
-        return path.open("rb")
-    except FileNotFoundError as error:
-        raise KeyError(name) from error
-
-
-def _in_tar(tar: tarfile.TarFile, name: str) -> IO[bytes]:
-    """Open a tar member; Docker stores a duplicate layer as a link."""
-    try:
-        file = tar.extractfile(name)
-    except KeyError:
-        file = tar.extractfile(f"./{name}")  # a tar of a whole directory
-    if file is None:
-        raise KeyError(name)
-    return file
+        return unmarshal(json.loads(data), shape, folds_case=True)
+    except (ValueError, RecursionError) as error:
+        raise DamagedArchive(f"{name} is invalid: {error}") from error
 
 
 def _blob_path(digest: str) -> str:
     """Return a blob's path in an OCI layout; file names are returned unchanged."""
-    return f"blobs/{digest.replace(':', '/')}" if digest.startswith("sha256:") else digest
+    if digest.startswith("sha256:"):
+        return f"blobs/{digest.replace(':', '/')}"
+    return digest
 
 
-def _name(annotations: Mapping[str, str]) -> tuple[str, ...]:
-    short = annotations.get(SHORT_NAME, "")
-    name = annotations.get(FULL_NAME) or (short if "/" in short or ":" in short else "")
-    return (str(parse(name)),) if name else ()
+def _annotated_name(annotations: Mapping[str, str]) -> str | None:
+    if full_name := annotations.get(FULL_NAME):
+        return _qualified_name(full_name)
+    name_or_tag = annotations.get(NAME_OR_TAG, "")
+    if "/" in name_or_tag or ":" in name_or_tag:
+        return _qualified_name(name_or_tag)
+    return None
+
+
+def _qualified_name(name: str) -> str:
+    try:
+        return str(references.parse(name))
+    except ValueError as error:
+        raise ImageError(f"the name {name!r} in the archive's manifest: {error}") from error

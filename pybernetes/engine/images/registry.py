@@ -29,12 +29,10 @@ from pybernetes.formats.go_json import fields, first_value
 from pybernetes.logs import get_logger
 
 from ..core.logins import Login
-from ..core.manifests import ACCEPTED, Blob, ImageError, digest_of
+from ..core.manifests import ACCEPTED, DOCUMENT_BYTES_MAX, Blob, ImageError, digest_of
 from ..core.references import HUB, Reference
 
 HUB_HOST = f"registry-1.{HUB}"
-DOCUMENT_BYTES_MAX = 4 << 20
-"""The size limit of a manifest or config, as in registries."""
 CONNECT_TIMEOUT_S, READ_TIMEOUT_S = 10.0, 60.0
 TRIES, RETRY_S = 5, 0.2
 """Retries of a failed request or a stalled download, with exponential backoff."""
