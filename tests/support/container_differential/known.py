@@ -12,6 +12,7 @@ from functools import cache
 from typing import NamedTuple
 
 from pybernetes.engine.seccomp import LIBRARY
+from pybernetes.engine.seccomp_default import AF_ALG, AF_VSOCK
 from pybernetes.linux import capabilities
 
 from .pods import Case
@@ -75,18 +76,20 @@ def _calls(*names: str) -> str:
 
 @cache
 def _of_old_containerd() -> tuple[Rule, ...]:
-    """Return where containerd 1 differs from today's, which we follow."""
+    """Return where the installed containerd differs from the newest, which we follow."""
+    refused = _ours_is("Operation not permitted")
+    crypto_sockets = Rule(f"seccomp {_calls('socket')} {AF_ALG:#x}", refused)  # 2.1 allows them
     if not re.search(r" v?1\.", subprocess.check_output(["containerd", "--version"], text=True)):
-        return ()
+        return (crypto_sockets,)
     now_allowed = _calls("name_to_handle_at", "process_vm_readv", "process_vm_writev")
     now_denied = _calls(
         "io_uring_setup", "io_uring_enter", "io_uring_register", "set_mempolicy_home_node"
     )
-    refused = _ours_is("Operation not permitted")
     return (
+        crypto_sockets,
         Rule(f"seccomp ({now_allowed}) 0", _ours_is(None)),
         Rule(f"seccomp ({now_denied}) 0", refused),
-        Rule(f"seccomp {_calls('socket')} (0x26|0x28)", refused),  # AF_ALG and AF_VSOCK
+        Rule(f"seccomp {_calls('socket')} {AF_VSOCK:#x}", refused),
         Rule("mount ro /sys", _is_privileged),  # its sandbox made the whole sysfs read-only
     )
 
@@ -97,6 +100,7 @@ EVERYWHERE = (
     Rule("env KUBERNETES_(SERVICE_HOST|PORT|PORT_443_TCP|PORT_443_TCP_ADDR)"),
     # docs/runtimes.md, "The process runtime"
     Rule(r"limit \d+", _is_our_soft_limit),
+    Rule("mount (noexec|nosuid) /dev/shm", _ours_is("1")),
     Rule("mount nodev .*", _ours_is("1")),
     Rule(rf"mount \w+ {DEVICES}"),
     Rule("mount type .*", _is_image_volume),
@@ -120,6 +124,7 @@ BY_MODE = {
     "traced": (
         *WITHOUT_ROOT,
         Rule("is PID 1"),
+        Rule("reopen stdout", _ours_is("ok")),  # a pipe has no record of its owner
         Rule("status Seccomp", _ours_is("2")),
         Rule("clone3", _ours_is("Function not implemented")),
         Rule(r"mount \w+ /(proc|sys|dev)(/.*)?|size /dev.*|\w+ /dev/(console|core|mqueue|ptmx)"),
