@@ -10,12 +10,23 @@ from typing import NamedTuple
 from . import IS_LINUX
 from .libc import call, checked, libc
 
-MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
+# Flags of umount2
+MNT_DETACH = 2
+UMOUNT_NOFOLLOW = 8
+
 SYS_PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "s390x": 217}
-SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_MOUNT_SETATTR = 428, 429, 442
-"""Syscall numbers, the same on all architectures; mount_setattr needs Linux 5.12."""
-OPEN_TREE_CLONE, AT_RECURSIVE, AT_EMPTY_PATH, AT_FDCWD = 1, 0x8000, 0x1000, -100
-MOVE_MOUNT_F_EMPTY_PATH, MOUNT_ATTR_IDMAP = 4, 1 << 20
+# These numbers are the same on all architectures. mount_setattr needs Linux 5.12.
+SYS_OPEN_TREE = 428
+SYS_MOVE_MOUNT = 429
+SYS_MOUNT_SETATTR = 442
+
+# Flags and arguments of open_tree, move_mount and mount_setattr
+OPEN_TREE_CLONE = 1
+AT_RECURSIVE = 0x8000
+AT_EMPTY_PATH = 0x1000
+AT_FDCWD = -100
+MOVE_MOUNT_F_EMPTY_PATH = 4
+MOUNT_ATTR_IDMAP = 1 << 20
 
 AnyPath = str | os.PathLike[str]
 
@@ -23,11 +34,18 @@ AnyPath = str | os.PathLike[str]
 class MS:
     """The flags of mount(2)."""
 
-    RDONLY, NOSUID, NODEV, NOEXEC = 1, 2, 4, 8
+    RDONLY = 1
+    NOSUID = 2
+    NODEV = 4
+    NOEXEC = 8
     INERT = NOSUID | NODEV | NOEXEC
     """For file systems that hold neither programs nor devices."""
-    REMOUNT, BIND, REC = 32, 4096, 16384
-    PRIVATE, SLAVE, SHARED = 1 << 18, 1 << 19, 1 << 20
+    REMOUNT = 32
+    BIND = 4096
+    REC = 16384
+    PRIVATE = 1 << 18
+    SLAVE = 1 << 19
+    SHARED = 1 << 20
 
 
 class Mounted(NamedTuple):
@@ -36,17 +54,33 @@ class Mounted(NamedTuple):
     path: str
     type: str
     options: str = ""
-    """Those of the file system."""
+    """The options of the file system, not of this mount."""
     is_shared: bool = True
     """Whether the mount has shared propagation."""
     is_slave: bool = False
-    """Whether it receives the mounts of another one."""
+    """Whether mounts propagate to this mount from another one."""
+
+
+class _MountAttributes(ctypes.Structure):
+    """The changes that mount_setattr(2) makes (struct mount_attr)."""
+
+    _fields_ = (
+        ("attr_set", ctypes.c_uint64),
+        ("attr_clr", ctypes.c_uint64),
+        ("propagation", ctypes.c_uint64),
+        ("userns_fd", ctypes.c_uint64),
+    )
 
 
 def mount(source: str, target: AnyPath, kind: str = "", flags: int = 0, options: str = "") -> None:
     """Wrap the mount system call."""
-    paths, data = (os.fsencode(source), os.fsencode(target)), os.fsencode(options) or None
-    result = libc.mount(*paths, kind.encode() or None, ctypes.c_ulong(flags), data)
+    result = libc.mount(
+        os.fsencode(source),
+        os.fsencode(target),
+        kind.encode() or None,
+        ctypes.c_ulong(flags),
+        os.fsencode(options) or None,
+    )
     checked(result, f"mounting {kind or source} on {target}")
 
 
@@ -73,11 +107,12 @@ def mount_overlay(
     Each directory is named by a descriptor, because all options must fit into one page.
     """
     with ExitStack() as stack:
-        lower = ":".join(stack.enter_context(opened(each)) for each in layers)
-        named = [f"{key}={stack.enter_context(opened(x))}" for key, x in directories.items()]
-        mount(
-            "overlay", target, "overlay", flags, ",".join([*options, f"lowerdir={lower}", *named])
-        )
+        layer_paths = [stack.enter_context(opened(layer)) for layer in layers]
+        all_options = [*options, "lowerdir=" + ":".join(layer_paths)]
+        for option, directory in directories.items():
+            short_path = stack.enter_context(opened(directory))
+            all_options.append(f"{option}={short_path}")
+        mount("overlay", target, kind="overlay", flags=flags, options=",".join(all_options))
 
 
 @contextmanager
@@ -104,49 +139,60 @@ def copy_mount(
     `attributes` (MS.RDONLY to MS.NOEXEC) apply to the whole tree, `top` only to its top mount. With
     `userns`, the mount is ID-mapped so that files keep their IDs in that user namespace.
     """
-    depth, what = AT_RECURSIVE if deep else 0, f"mounting {path}"
-    flags = OPEN_TREE_CLONE | os.O_CLOEXEC | depth
-    tree = checked(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, os.fsencode(path), flags), what)
+    action = f"mounting {path}"
+    recursion = AT_RECURSIVE if deep else 0
+    flags = OPEN_TREE_CLONE | os.O_CLOEXEC | recursion
+    tree = checked(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, os.fsencode(path), flags), action)
+    changes = _MountAttributes(attr_set=attributes, propagation=propagation)
     with ExitStack() as stack:
-        users = stack.enter_context(open(userns, "rb")).fileno() if userns else 0
-        attributes |= MOUNT_ATTR_IDMAP if userns else 0
-        checked(_set(tree, b"", AT_EMPTY_PATH | depth, attributes, propagation, users), what)
+        if userns:
+            namespace = stack.enter_context(open(userns, "rb"))
+            changes.userns_fd = namespace.fileno()
+            changes.attr_set |= MOUNT_ATTR_IDMAP
+        _set_attributes(changes, at=tree, flags=AT_EMPTY_PATH | recursion, action=action)
     if top:
-        checked(_set(tree, b"", AT_EMPTY_PATH, top), what)
+        _set_attributes(_MountAttributes(attr_set=top), at=tree, flags=AT_EMPTY_PATH, action=action)
     return tree
 
 
 def put_mount(tree: int, target: str) -> None:
     """Attach a mount returned by `copy_mount`, and close its descriptor."""
-    path, flags = os.fsencode(target), MOVE_MOUNT_F_EMPTY_PATH
-    checked(libc.syscall(SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, path, flags), f"mounting on {target}")
+    path = os.fsencode(target)
+    result = libc.syscall(SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, path, MOVE_MOUNT_F_EMPTY_PATH)
+    checked(result, f"mounting on {target}")
     os.close(tree)
 
 
 def make_read_only(target: AnyPath) -> None:
     """Make a mount and its submounts read-only."""
-    checked(_set(AT_FDCWD, os.fsencode(target), AT_RECURSIVE, MS.RDONLY), f"remounting {target}")
+    changes = _MountAttributes(attr_set=MS.RDONLY)
+    _set_attributes(changes, path=target, flags=AT_RECURSIVE, action=f"remounting {target}")
 
 
-def _set(at: int, path: bytes, flags: int, added: int, propagation: int = 0, users: int = 0) -> int:
-    attributes = (ctypes.c_uint64 * 4)(added, 0, propagation, users)  # struct mount_attr
-    size = ctypes.sizeof(attributes)
-    return int(libc.syscall(SYS_MOUNT_SETATTR, at, path, flags, attributes, size))
+def _set_attributes(
+    changes: _MountAttributes, *, at: int = AT_FDCWD, path: AnyPath = "", flags: int, action: str
+) -> None:
+    """Call mount_setattr. `action` is the start of an error's text."""
+    pointer = ctypes.byref(changes)
+    size = ctypes.sizeof(changes)
+    checked(libc.syscall(SYS_MOUNT_SETATTR, at, os.fsencode(path), flags, pointer, size), action)
 
 
 @contextmanager
 def pivoted(root: str) -> Iterator[str]:
     """Make a mount the root. The old one is unmounted after the block, which gets its path."""
-    if (number := SYS_PIVOT_ROOT.get(machine := os.uname().machine)) is None:
+    machine = os.uname().machine
+    if machine not in SYS_PIVOT_ROOT:
         raise OSError(errno.ENOSYS, f"the process runtime does not support architecture {machine}")
-    old = os.open("/", os.O_PATH | os.O_DIRECTORY)
+    old_root = os.open("/", os.O_PATH | os.O_DIRECTORY)
     os.chdir(root)
-    call("syscall", number, b".", b".")
+    # This stacks the old root on the new one, which then needs no directory for it.
+    call("syscall", SYS_PIVOT_ROOT[machine], b".", b".")
     os.chdir("/")
-    yield f"/proc/self/fd/{old}"
-    os.fchdir(old)
+    yield f"/proc/self/fd/{old_root}"
+    os.fchdir(old_root)
     unmount(".")
-    os.close(old)
+    os.close(old_root)
     os.chdir("/")
 
 
@@ -157,34 +203,44 @@ def unmount(target: AnyPath) -> None:
 
 def unmount_below(directory: AnyPath) -> None:
     """Unmount everything at or below a directory."""
-    for each in reversed(below(directory)):
-        unmount(each.path)
+    for mounted in reversed(below(directory)):
+        unmount(mounted.path)
 
 
 def below(directory: AnyPath) -> list[Mounted]:
     """Return the mounts at or below a directory, in mount order; none on macOS."""
     if not IS_LINUX:
         return []
-    top, mounts = os.path.realpath(directory), []
+    top = os.path.realpath(directory)
+    encoded_top = os.fsencode(top)
     with open("/proc/self/mountinfo", "rb") as file:
-        mark = os.fsencode(top)
-        for line in (each for each in file if mark in each or b"\\" in each):
-            left, _, right = line.partition(b" - ")
-            fields, (kind, _, options) = left.split(b" "), os.fsdecode(right).rstrip().split(" ")
-            if b"\\" in (path := fields[4]):  # separator characters are escaped as octal
-                path = path.decode("unicode_escape").encode("latin-1")
-            tags = {each.partition(b":")[0] for each in fields[6:]}
-            mounts.append(
-                Mounted(os.fsdecode(path), kind, options, b"shared" in tags, b"master" in tags)
-            )
-    return [each for each in mounts if is_below(each.path, top)]
+        # A node has thousands of mounts, so only the lines that may match are parsed.
+        mounts = [_parse_mountinfo(line) for line in file if encoded_top in line or b"\\" in line]
+    return [mounted for mounted in mounts if is_below(mounted.path, top)]
+
+
+def _parse_mountinfo(line: bytes) -> Mounted:
+    """Parse one line. Source: proc_pid_mountinfo(5)."""
+    of_mount, _, of_file_system = line.partition(b" - ")
+    _id, _parent, _device, _root, path, _options, *optional_fields = of_mount.split(b" ")
+    kind, _source, options = os.fsdecode(of_file_system).rstrip().split(" ")
+    if b"\\" in path:  # separator characters are escaped as octal
+        path = path.decode("unicode_escape").encode("latin-1")
+    tags = {field.partition(b":")[0] for field in optional_fields}
+    return Mounted(
+        path=os.fsdecode(path),
+        type=kind,
+        options=options,
+        is_shared=b"shared" in tags,
+        is_slave=b"master" in tags,
+    )
 
 
 def mount_of(path: AnyPath) -> Mounted:
-    """Return the mount that contains a path."""
-    real = os.path.realpath(path)
-    mounts = [each for each in below("/") if is_below(real, each.path)]
-    return max(reversed(mounts), key=lambda each: len(each.path), default=Mounted("/", ""))
+    """Return the mount that contains a path: the innermost, and of several there the latest."""
+    real_path = os.path.realpath(path)
+    enclosing = [mounted for mounted in reversed(below("/")) if is_below(real_path, mounted.path)]
+    return max(enclosing, key=lambda mounted: len(mounted.path), default=Mounted("/", ""))
 
 
 def is_below(path: str, *tops: str) -> bool:

@@ -5,8 +5,14 @@ from collections.abc import Callable
 
 from .libc import call, checked, libc
 
-MOUNT, CGROUP, UTS = 0x00020000, 0x02000000, 0x04000000
-IPC, USER, PID, NET = 0x08000000, 0x10000000, 0x20000000, 0x40000000
+# The kinds of namespaces: the CLONE_NEW* flags
+MOUNT = 0x00020000
+CGROUP = 0x02000000
+UTS = 0x04000000
+IPC = 0x08000000
+USER = 0x10000000
+PID = 0x20000000
+NET = 0x40000000
 
 
 def unshare(kinds: int) -> None:
@@ -18,16 +24,19 @@ def unshare(kinds: int) -> None:
 
 def enter(namespace: int | str | os.PathLike[str]) -> None:
     """Enter a namespace, given its descriptor or a path. Raises OSError."""
-    with open(namespace, "rb", buffering=0, closefd=not isinstance(namespace, int)) as file:
+    is_path = not isinstance(namespace, int)
+    with open(namespace, "rb", buffering=0, closefd=is_path) as file:
         checked(libc.setns(file.fileno(), 0), f"setns {namespace}")
 
 
 def succeeds(work: Callable[[], object]) -> bool:
-    """Try something that cannot be undone, in a child."""
-    if (child := os.fork()) == 0:
+    """Return whether `work` raises nothing. It runs in a fork, so this process stays as it is."""
+    child = os.fork()
+    if child == 0:
         try:
             work()
             os._exit(0)
         finally:
             os._exit(1)
-    return os.waitpid(child, 0)[1] == 0
+    _, status = os.waitpid(child, 0)
+    return status == 0

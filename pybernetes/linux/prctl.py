@@ -5,11 +5,21 @@ import signal
 
 from .libc import call, checked, libc
 
-SET_PDEATHSIG, SET_DUMPABLE, SET_KEEPCAPS, SET_SECCOMP = 1, 4, 8, 22
-CAPBSET_READ, CAPBSET_DROP, SET_SECUREBITS = 23, 24, 28
-SET_NAME, SET_CHILD_SUBREAPER, SET_NO_NEW_PRIVS = 15, 36, 38
+# Options, without their prefix PR_
+SET_PDEATHSIG = 1
+SET_DUMPABLE = 4
+SET_KEEPCAPS = 8
+SET_SECCOMP = 22
+CAPBSET_READ = 23
+CAPBSET_DROP = 24
+SET_SECUREBITS = 28
+SET_NAME = 15
+SET_CHILD_SUBREAPER = 36
+SET_NO_NEW_PRIVS = 38
+
 SECCOMP_MODE_FILTER = 2
 INSTRUCTION_BYTES = 8
+"""The size of a BPF instruction (struct sock_filter)."""
 
 
 class _Filter(ctypes.Structure):
@@ -29,16 +39,16 @@ def set_name(name: str) -> None:
 
 
 def die_with_parent() -> None:
-    """Be killed when the parent exits. Changing the user undoes this."""
+    """Have this process killed when its parent exits. Changing the user undoes this."""
     prctl(SET_PDEATHSIG, signal.SIGKILL)
 
 
 def adopt_orphans() -> None:
-    """Become the parent of the descendants that lose theirs, unless this is gVisor."""
+    """Make this process the parent of its orphaned descendants. gVisor's refusal is ignored."""
     libc.prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
 def load_seccomp(code: bytes) -> None:
     """Install a seccomp filter."""
-    program = ctypes.byref(_Filter(len(code) // INSTRUCTION_BYTES, code))
+    program = ctypes.byref(_Filter(length=len(code) // INSTRUCTION_BYTES, instructions=code))
     checked(libc.prctl(SET_SECCOMP, SECCOMP_MODE_FILTER, program, 0, 0), "seccomp")

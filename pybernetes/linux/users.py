@@ -11,6 +11,8 @@ from . import namespaces
 from .libc import libc
 
 ID_MAX = (1 << 32) - 2
+"""The highest UID or GID; the next one is -1, which system calls take for "unchanged"."""
+_STDERR = 2
 
 
 class Ids(NamedTuple):
@@ -25,36 +27,40 @@ def enter_own() -> None:
 
     The other IDs are the user's subordinate IDs (subuid(5)), if newuidmap and newgidmap map them.
     """
-    uid, gid = os.geteuid(), os.getegid()
+    outer = Ids(os.geteuid(), os.getegid())
     parent_socket, child_socket = socket.socketpair()
-    parent_pid, helper = os.getpid(), os.fork()
-    if helper == 0:  # the ID maps must be written from outside the namespace
+    parent_pid = os.getpid()
+    child_pid = os.fork()
+    if child_pid == 0:  # the ID maps must be written from outside the namespace
         parent_socket.close()
-        mapped = bool(child_socket.recv(1)) and all(
-            map_ids(program, parent_pid, own_id, subordinate_ids(file, uid))
-            for program, own_id, file in (
-                ("newuidmap", uid, "/etc/subuid"),
-                ("newgidmap", gid, "/etc/subgid"),
-            )
-        )
-        os._exit(0 if mapped else 1)
+        has_parent_entered = bool(child_socket.recv(1))
+        is_mapped = has_parent_entered and _map_subordinate_ids(parent_pid, outer)
+        os._exit(0 if is_mapped else 1)
     child_socket.close()
     unshare_users()
     parent_socket.sendall(b"1")
-    _, status = os.waitpid(helper, 0)
+    _, status = os.waitpid(child_pid, 0)
     parent_socket.close()
     if status != 0:
-        map_single_user(0, uid, 0, gid)
+        map_single_user(uid=0, outer_uid=outer.uid, gid=0, outer_gid=outer.gid)
+
+
+def _map_subordinate_ids(pid: int, user: Ids) -> bool:
+    """Write both ID maps of a process; return whether that worked."""
+    if not map_ids("newuidmap", pid, user.uid, subordinate_ids("/etc/subuid", user.uid)):
+        return False
+    return map_ids("newgidmap", pid, user.gid, subordinate_ids("/etc/subgid", user.uid))
 
 
 def last_ids(pid: int | str = "self") -> Ids:
     """Return the highest IDs in a process's user namespace."""
+    return Ids(uid=_last_id(f"/proc/{pid}/uid_map"), gid=_last_id(f"/proc/{pid}/gid_map"))
 
-    def last(name: str) -> int:
-        with open(f"/proc/{pid}/{name}") as file:
-            return max(int(first) + int(count) for first, _, count in map(str.split, file)) - 1
 
-    return Ids(last("uid_map"), last("gid_map"))
+def _last_id(map_path: str) -> int:
+    with open(map_path) as file:
+        ranges = [line.split() for line in file]
+    return max(int(first) + int(count) - 1 for first, _outer_first, count in ranges)
 
 
 def set_owner(uid: int) -> None:
@@ -77,9 +83,9 @@ def subordinate_ids(path: str, uid: int) -> list[str] | None:
         names.add(pwd.getpwuid(uid).pw_name)
     with suppress(FileNotFoundError), open(path) as file:
         for line in file:
-            name, _, rest = line.strip().partition(":")
+            name, _, id_range = line.strip().partition(":")
             if name in names:
-                return rest.split(":")
+                return id_range.split(":")
     return None
 
 
@@ -88,20 +94,25 @@ def map_ids(program: str, pid: int, own_id: int, ids: Sequence[str] | None) -> b
     if ids is None:
         return False
     null = os.open("/dev/null", os.O_WRONLY)
-    quiet = [(os.POSIX_SPAWN_DUP2, null, 2)]
-    argv = [program, str(pid), "0", str(own_id), "1", "1", *ids]
+    discard_errors = [(os.POSIX_SPAWN_DUP2, null, _STDERR)]
+    # A range is its first ID inside, its first ID outside, and its length.
+    root_range = ["0", str(own_id), "1"]
+    subordinate_range = ["1", *ids]
+    argv = [program, str(pid), *root_range, *subordinate_range]
+    environment = {"PATH": "/usr/bin:/bin"}
     try:
-        tool = os.posix_spawnp(program, argv, {"PATH": "/usr/bin:/bin"}, file_actions=quiet)
+        child_pid = os.posix_spawnp(program, argv, environment, file_actions=discard_errors)
     except FileNotFoundError:
         return False
-    return os.waitpid(tool, 0)[1] == 0
+    _, status = os.waitpid(child_pid, 0)
+    return status == 0
 
 
 def enter(uid: int, gid: int) -> None:
     """Enter a new user namespace that maps only this UID and GID."""
-    outer = (os.geteuid(), os.getegid())
+    outer = Ids(os.geteuid(), os.getegid())
     unshare_users()
-    map_single_user(uid, outer[0], gid, outer[1])
+    map_single_user(uid=uid, outer_uid=outer.uid, gid=gid, outer_gid=outer.gid)
 
 
 def unshare_users() -> None:
@@ -116,14 +127,18 @@ def unshare_users() -> None:
 
 def map_single_user(uid: int, outer_uid: int, gid: int, outer_gid: int) -> None:
     """Map a single UID and GID, unless the maps are already written."""
-    texts = {"uid_map": f"{uid} {outer_uid} 1", "gid_map": f"{gid} {outer_gid} 1"}
-    for name, text in texts.items():
-        with open(f"/proc/self/{name}") as file:
-            is_mapped = bool(file.read())
-        if is_mapped:
-            continue
-        if name == "gid_map":
-            with open("/proc/self/setgroups", "w") as file:
-                file.write("deny")
-        with open(f"/proc/self/{name}", "w") as file:
-            file.write(text)
+    if not _is_written("uid_map"):
+        _write_setting("uid_map", f"{uid} {outer_uid} 1")
+    if not _is_written("gid_map"):
+        _write_setting("setgroups", "deny")  # the kernel's condition for an unprivileged gid_map
+        _write_setting("gid_map", f"{gid} {outer_gid} 1")
+
+
+def _is_written(map_name: str) -> bool:
+    with open(f"/proc/self/{map_name}") as file:
+        return bool(file.read())
+
+
+def _write_setting(name: str, text: str) -> None:
+    with open(f"/proc/self/{name}", "w") as file:
+        file.write(text)
