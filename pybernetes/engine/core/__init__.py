@@ -1,1 +1,7 @@
-"""Image references, manifests, configs and logins. Pure."""
+"""What the engine knows about images without any I/O.
+
+- `references`: image names, such as `nginx:1.27`
+- `manifests`: indexes and manifests, which list an image's config and layers
+- `configuration`: what a config means for a container
+- `logins`: the credentials that apply to an image
+"""

@@ -27,17 +27,17 @@ class Configuration:
     """Directories that the image declares as volumes."""
 
 
-def configuration(tree: Any) -> Configuration:
+def configuration(document: Any) -> Configuration:
     """Parse an image config; missing or malformed fields count as unset."""
-    config = fields(fields(tree).get("config"))
+    config = fields(fields(document).get("config"))
     volumes = config.get("volumes")
     return Configuration(
         entrypoint=_strings(config.get("entrypoint")),
         command=_strings(config.get("cmd")),
-        env=dict(each.partition("=")[::2] for each in _strings(config.get("env")) if "=" in each),
+        env=_environment(_strings(config.get("env"))),
         working_dir=str(config.get("workingdir") or ""),
         user=str(config.get("user") or ""),
-        stop_signal=_signal(str(config.get("stopsignal") or "")),
+        stop_signal=_signal_name(str(config.get("stopsignal") or "")),
         volumes=tuple(sorted(volumes)) if isinstance(volumes, Mapping) else (),
     )
 
@@ -46,24 +46,35 @@ def arguments(image: Configuration, command: Sequence[str], args: Sequence[str])
     """Return a container's argv; `command` replaces both ENTRYPOINT and CMD."""
     if command:
         return [*command, *args]
-    # ENTRYPOINT [""] is how a Dockerfile removes that of its base image.
+    # ENTRYPOINT [""] is how a Dockerfile removes the entrypoint of its base image.
     entrypoint = () if image.entrypoint == ("",) else image.entrypoint
     return [*entrypoint, *(args or image.command)]
 
 
 def anonymous_volumes(image: Configuration, mounted: Sequence[str]) -> list[str]:
     """Return the image's volumes that no other volume is mounted over."""
-    mount_points = {posixpath.normpath(each) for each in mounted}
-    declared = {posixpath.normpath("/" + each.lstrip("/")) for each in image.volumes}
+    mount_points = {posixpath.normpath(path) for path in mounted}
+    declared = {posixpath.normpath("/" + path.lstrip("/")) for path in image.volumes}
     return sorted(declared - mount_points - {"/"})
 
 
+def _environment(assignments: Sequence[str]) -> dict[str, str]:
+    variables = {}
+    for assignment in assignments:
+        name, equals_sign, value = assignment.partition("=")
+        if equals_sign:
+            variables[name] = value
+    return variables
+
+
 def _strings(value: Any) -> tuple[str, ...]:
-    items = value if isinstance(value, list) else ()
-    return tuple("" if each is None else str(each) for each in items)
+    """Read a list of strings, in which null is an empty string, as in Go."""
+    if not isinstance(value, list):
+        return ()
+    return tuple("" if item is None else str(item) for item in value)
 
 
-def _signal(text: str) -> str:
+def _signal_name(text: str) -> str:
     """Normalize a signal name to `SIG...`; numbers are unchanged."""
     if not text or text.isdecimal():
         return text

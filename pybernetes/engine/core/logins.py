@@ -1,5 +1,8 @@
 """Selects an image's registry credentials in the format of Docker's config.json. Pure.
 
+A login has a scope: a registry, which may have wildcards, and optionally a path, such as
+`*.example.com/team`.
+
 Source: Kubernetes, pkg/credentialprovider/config.go and keyring.go; docker/cli, cli/config.
 """
 
@@ -35,7 +38,7 @@ class Login:
     token: str = field(default="", repr=False)
     """An identity token, in place of a password."""
     is_of_node: bool = False
-    """Whether it is the node's login, which serves every pull."""
+    """Whether this is the node's own login, which serves every pull."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,32 +53,40 @@ class DockerConfig:
     def helper_for(self, image: Reference) -> str:
         """Return the program that keeps the login for an image's registry; empty if none does."""
         helper = self.helpers.get(image.registry, self.default_helper)
-        return helper and f"docker-credential-{helper}"
+        return f"docker-credential-{helper}" if helper else ""
 
     def logins_for(self, image: Reference) -> tuple[Login, ...]:
         """Return the logins for an image that are in the file itself. Raises ValueError."""
         logins = []
         for url, entry in self.auths.items():
-            if _matches(_docker_key(url), image.name):
-                members = _members(entry, f"auths[{url}]")
-                if login := _login(members):
-                    logins.append(replace(login, is_of_node=True))
-                elif any(map(members.get, ("auth", "password", "registrytoken"))):
-                    raise ValueError(f"auths[{url}] has no user:password and no identitytoken")
+            if not _covers(_docker_scope(url), image.name):
+                continue
+            members = _require_fields(entry, f"auths[{url}]")
+            if login := _parse_login(members):
+                logins.append(replace(login, is_of_node=True))
+            elif any(members.get(secret) for secret in ("auth", "password", "registrytoken")):
+                raise ValueError(f"auths[{url}] has no user:password and no identitytoken")
         return tuple(logins)
 
 
 def docker_config(data: bytes) -> DockerConfig:
     """Parse Docker's config.json. Raises ValueError, with a message that quotes no secret."""
-    tree = _members(first_value(data) if data.strip() else None, "the file")
-    named = _object(tree.get("credhelpers"), "credHelpers")
-    helpers = {url: "" if each is None else each for url, each in named.items()}
-    default = tree.get("credsstore") or ""
-    for name in (default, *helpers.values()):
-        if not isinstance(name, str) or "/" in name or not name.isprintable():
-            raise ValueError(f"{name!r} is not the name of a credential helper")
-    auths = _object(tree.get("auths"), "auths")
-    return DockerConfig(auths, {_docker_key(url): each for url, each in helpers.items()}, default)
+    document = first_value(data) if data.strip() else None
+    members = _require_fields(document, "the file")
+    helpers = _require_object(members.get("credhelpers"), "credHelpers")
+    return DockerConfig(
+        default_helper=_parse_helper_name(members.get("credsstore") or ""),
+        helpers={_docker_scope(url): _parse_helper_name(name) for url, name in helpers.items()},
+        auths=_require_object(members.get("auths"), "auths"),
+    )
+
+
+def _parse_helper_name(name: object) -> str:
+    if name is None:
+        return ""
+    if not isinstance(name, str) or "/" in name or not name.isprintable():
+        raise ValueError(f"{name!r} is not the name of a credential helper")
+    return name
 
 
 def helper_server(image: Reference) -> str:
@@ -85,31 +96,35 @@ def helper_server(image: Reference) -> str:
 
 def helper_logins(output: bytes) -> tuple[Login, ...]:
     """Parse the output of a credential helper's `get`. Raises ValueError."""
-    members = _members(first_value(output), "it")
-    user, secret = members.get("username", ""), members.get("secret", "")
+    members = _require_fields(first_value(output), "it")
+    user = members.get("username", "")
+    secret = members.get("secret", "")
     if not (isinstance(user, str) and isinstance(secret, str)):
         raise ValueError("Username or Secret is not a string")
-    if user == TOKEN_USER and secret:
+    if not secret:
+        return ()
+    if user == TOKEN_USER:
         return (Login(token=secret, is_of_node=True),)
-    return (Login(user, secret, is_of_node=True),) if secret else ()
+    return (Login(user, secret, is_of_node=True),)
 
 
 def by_registry(entries: Iterable[tuple[str, Any]]) -> dict[str, tuple[Login, ...]]:
-    """Return the valid entries of `auths` by registry and path; all for one are kept, in order."""
+    """Return the valid entries of `auths` by scope. A scope keeps all its logins, in order."""
     logins: dict[str, tuple[Login, ...]] = {}
     for url, entry in entries:
-        if login := _login(fields(entry)):
-            key = _key(url)
-            logins[key] = (*logins.get(key, ()), login)
+        if login := _parse_login(fields(entry)):
+            scope = _scope(url)
+            logins[scope] = (*logins.get(scope, ()), login)
     return logins
 
 
 def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[Login, ...]:
     """Return the logins to try for an image, those for the longest path first."""
-    keys = sorted((key for key in logins if _matches(key, image.name)), reverse=True)
-    if not keys and image.registry == HUB and HUB_LOGIN in logins:
-        keys = [HUB_LOGIN]
-    return tuple(login for key in keys for login in logins[key])
+    scopes = [scope for scope in logins if _covers(scope, image.name)]
+    if not scopes and image.registry == HUB:
+        return tuple(logins.get(HUB_LOGIN, ()))
+    scopes.sort(reverse=True)  # a path sorts after its prefixes
+    return tuple(login for scope in scopes for login in logins[scope])
 
 
 def key_of(login: Login | None) -> str:
@@ -119,14 +134,18 @@ def key_of(login: Login | None) -> str:
 
 def fingerprint(login: Login) -> str:
     """Return a hash of the credentials."""
-    return hashlib.sha256("\0".join((login.user, login.password, login.token)).encode()).hexdigest()
+    credentials = "\0".join((login.user, login.password, login.token))
+    return hashlib.sha256(credentials.encode()).hexdigest()
 
 
-def _login(entry: Mapping[str, Any]) -> Login | None:
-    user, password = str(entry.get("username") or ""), str(entry.get("password") or "")
+def _parse_login(entry: Mapping[str, Any]) -> Login | None:
+    """Parse an entry of `auths`; None if it is invalid or empty."""
+    user = str(entry.get("username") or "")
+    password = str(entry.get("password") or "")
     if auth := entry.get("auth"):
+        padded = str(auth).strip().rstrip("=") + "=="  # some tools omit the padding
         try:
-            text = base64.b64decode(f"{str(auth).strip().rstrip('=')}==").decode()
+            text = base64.b64decode(padded).decode()
         except ValueError:
             return None
         user, colon, password = text.partition(":")
@@ -136,39 +155,50 @@ def _login(entry: Mapping[str, Any]) -> Login | None:
     return Login(user, password, token) if user or token else None
 
 
-def _key(url: str) -> str:
+def _scope(url: str) -> str:
     """Return a registry URL's host and path, without a legacy `v1/` or `v2/` prefix."""
-    host, _, path = url.removeprefix("https://").removeprefix("http://").partition("/")
-    if f"{path}/".startswith(("v1/", "v2/")):
-        path = path[3:]
+    address = url.removeprefix("https://").removeprefix("http://")
+    host, _, path = address.partition("/")
+    first_component, _, rest = path.partition("/")
+    if first_component in ("v1", "v2"):
+        path = rest
     return f"{host}/{path}".rstrip("/")
 
 
-def _docker_key(url: str) -> str:
-    """Like `_key`, but with the name that references have for Docker Hub."""
-    key = _key(url)
-    return HUB if key == HUB_LOGIN else key
+def _docker_scope(url: str) -> str:
+    """Like `_scope`, but with the name that references have for Docker Hub."""
+    scope = _scope(url)
+    return HUB if scope == HUB_LOGIN else scope
 
 
-def _object(tree: Any, name: str) -> Mapping[str, Any]:
+def _require_object(tree: Any, name: str) -> Mapping[str, Any]:
     if tree is not None and not isinstance(tree, Mapping):
         raise ValueError(f"{name} is not a JSON object")
     return tree or {}
 
 
-def _members(tree: Any, name: str) -> dict[str, Any]:
-    return fields(_object(tree, name))
+def _require_fields(tree: Any, name: str) -> dict[str, Any]:
+    return fields(_require_object(tree, name))
 
 
-def _matches(key: str, name: str) -> bool:
-    """Match the host label by label, with wildcards, and the path by prefix."""
-    host_pattern, _, prefix = key.partition("/")
-    host, _, path = name.partition("/")
-    parts, host_parts = host_pattern.split("."), host.split(".")
-    return (
-        len(host_pattern) <= HOST_CHARACTERS_MAX
-        and host_pattern.partition(":")[2] == host.partition(":")[2]
-        and len(parts) == len(host_parts)
-        and all(map(re.match, map(translate, parts), host_parts))  # fnmatch keeps 32,768 patterns
-        and path.startswith(prefix)
+def _covers(scope: str, image_name: str) -> bool:
+    host_pattern, _, path_prefix = scope.partition("/")
+    host, _, path = image_name.partition("/")
+    return _host_matches(host_pattern, host) and path.startswith(path_prefix)
+
+
+def _host_matches(pattern: str, host: str) -> bool:
+    """Match the port exactly, and the name label by label, with wildcards."""
+    _, _, pattern_port = pattern.partition(":")
+    _, _, port = host.partition(":")
+    if len(pattern) > HOST_CHARACTERS_MAX or pattern_port != port:
+        return False
+    label_patterns = pattern.split(".")
+    labels = host.split(".")
+    if len(label_patterns) != len(labels):
+        return False
+    # Not `fnmatch`, whose cache would keep 32,768 patterns.
+    return all(
+        re.match(translate(label_pattern), label)
+        for label_pattern, label in zip(label_patterns, labels, strict=True)
     )

@@ -6,7 +6,7 @@ differs only in its media types.
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from pybernetes.formats.go_json import fields
 from pybernetes.formats.platforms import normalise
@@ -14,12 +14,14 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .references import DIGEST
 
-ACCEPTED = (
+MEDIA_TYPES = (
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.docker.distribution.manifest.list.v2+json",
     "application/vnd.oci.image.manifest.v1+json",
     "application/vnd.docker.distribution.manifest.v2+json",
 )
+ATTESTATION_PLATFORM = "unknown/unknown"
+"""The platform of the entries of an index that are not images."""
 DOCUMENT_BYTES_MAX = 4 << 20
 """The size limit of a manifest or config, as in registries."""
 LAYERS_MAX = 127
@@ -51,7 +53,7 @@ class Manifest:
     @property
     def size(self) -> int:
         """The image's size in the registry, in bytes."""
-        return self.config.size + sum(each.size for each in self.layers)
+        return self.config.size + sum(layer.size for layer in self.layers)
 
 
 def check_layer_count(count: int) -> None:
@@ -62,47 +64,64 @@ def check_layer_count(count: int) -> None:
 
 def choose(document: Any, machine: str) -> Blob | None:
     """Select the platform's manifest from an image index; None if `document` is no index."""
-    tree = _mapping(document)
-    entries = [_mapping(each) for each in _sequence(tree.get("manifests", []))]
-    if not entries and ("config" in tree or "manifests" not in tree):
+    index = _require_fields(document)
+    entries = [_require_fields(entry) for entry in _require_list(index.get("manifests", []))]
+    if not entries and ("config" in index or "manifests" not in index):
         return None
-    architecture, variant = normalise(machine)
-    candidates = []
-    for each in filter(None, entries):
-        if not (platform := _mapping(each.get("platform"))):
-            candidates.append(((False, ""), each))  # it fits every machine, as a last resort
-            continue
-        entry_architecture, entry_variant = normalise(
-            str(platform.get("architecture")), str(platform.get("variant", ""))
-        )
-        is_linux = str(platform.get("os") or "linux").lower() == "linux"
-        if is_linux and entry_architecture == architecture and entry_variant <= variant:
-            candidates.append(((True, entry_variant or variant), each))
-    if not candidates:
-        platforms = sorted({_platform(each) for each in entries if each} - {"unknown/unknown"})
-        raise ImageError(
-            f"no match for platform in manifest: it has {', '.join(platforms) or 'nothing'}, and"
-            f" this machine is linux/{architecture}"
-        )
-    return _blob(max(candidates, key=lambda each: each[0])[1])
+    entries = [entry for entry in entries if entry]
+    candidates: dict[_Fit, Mapping[str, Any]] = {}
+    for entry in entries:
+        fit = _fit(_require_fields(entry.get("platform")), machine)
+        if fit is not None:
+            candidates.setdefault(fit, entry)  # the first of equals wins
+    if candidates:
+        return _parse_blob(candidates[max(candidates)])
+    architecture, _variant = normalise(machine)
+    platforms = sorted({_platform_name(entry) for entry in entries} - {ATTESTATION_PLATFORM})
+    raise ImageError(
+        f"no match for platform in manifest: it has {', '.join(platforms) or 'nothing'}, and"
+        f" this machine is linux/{architecture}"
+    )
+
+
+class _Fit(NamedTuple):
+    """How well an entry of an index suits a machine; greater is better."""
+
+    names_platform: bool
+    variant: str
+
+
+def _fit(platform: Mapping[str, Any], machine: str) -> _Fit | None:
+    """Rate an image's platform; None if the machine cannot run the image."""
+    if not platform:  # such an image suits every machine, as a last resort
+        return _Fit(names_platform=False, variant="")
+    machine_architecture, machine_variant = normalise(machine)
+    architecture, variant = normalise(
+        str(platform.get("architecture")), str(platform.get("variant", ""))
+    )
+    is_linux = str(platform.get("os") or "linux").lower() == "linux"
+    if is_linux and architecture == machine_architecture and variant <= machine_variant:
+        return _Fit(names_platform=True, variant=variant or machine_variant)
+    return None
 
 
 def parse(document: Any) -> Manifest:
     """Parse an image manifest. Raises ImageError if it is invalid or has too many layers."""
-    tree = _mapping(document)
+    tree = _require_fields(document)
     if tree.get("schemaversion") == 1:
         raise ImageError("manifest schema version 1 is not supported")
     if "config" not in tree:
         raise ImageError("the manifest lacks a config")
-    layers = tuple(_blob(each) for each in _sequence(tree.get("layers", [])))
+    layers = tuple(_parse_blob(layer) for layer in _require_list(tree.get("layers", [])))
     check_layer_count(len(layers))
-    return Manifest(_blob(tree["config"]), layers)
+    return Manifest(_parse_blob(tree["config"]), layers)
 
 
 def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
     """Return the digests of the uncompressed layers from an image config, base layer first."""
-    raw_ids = _mapping(_mapping(config).get("rootfs")).get("diff_ids", [])
-    ids = tuple(parse_digest(each) for each in _sequence(raw_ids))
+    rootfs = _require_fields(config).get("rootfs")
+    raw_ids = _require_fields(rootfs).get("diff_ids", [])
+    ids = tuple(parse_digest(raw_id) for raw_id in _require_list(raw_ids))
     if len(ids) != layers:
         raise ImageError(
             f"the image config lists {len(ids)} layers, but the manifest lists {layers}"
@@ -111,11 +130,16 @@ def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
 
 
 def layer_names(ids: Sequence[str]) -> tuple[str, ...]:
-    """Return the directory names of layers, derived from their chain IDs."""
-    chain, names = "", []
-    for each in ids:
-        chain = digest_of(f"{chain} {each}".encode()) if chain else each
-        names.append(chain.partition(":")[2][:NAME_CHARACTERS])
+    """Return the directory names of the layers with these diff IDs, base layer first.
+
+    A name is the start of the chain ID, which identifies a layer together with all below it.
+    """
+    names = []
+    chain_id = ""
+    for diff_id in ids:
+        chain_id = digest_of(f"{chain_id} {diff_id}".encode()) if chain_id else diff_id
+        _algorithm, _, hex_digest = chain_id.partition(":")
+        names.append(hex_digest[:NAME_CHARACTERS])
     return tuple(names)
 
 
@@ -123,14 +147,14 @@ def digest_of(data: bytes) -> str:
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
-def _platform(entry: Any) -> str:
-    platform = _mapping(entry.get("platform"))
+def _platform_name(entry: Any) -> str:
+    platform = _require_fields(entry.get("platform"))
     variant = f"/{platform['variant']}" if platform.get("variant") else ""
     return f"{platform.get('os')}/{platform.get('architecture')}{variant}"
 
 
-def _blob(tree: Any) -> Blob:
-    descriptor = _mapping(tree)
+def _parse_blob(tree: Any) -> Blob:
+    descriptor = _require_fields(tree)
     size = descriptor.get("size")
     if not isinstance(size, int) or size < 0:
         raise ImageError(f"invalid size {size!r} in the manifest")
@@ -138,18 +162,19 @@ def _blob(tree: Any) -> Blob:
 
 
 def parse_digest(text: Any) -> str:
+    """Return a valid digest unchanged. Raises ImageError."""
     if not isinstance(text, str) or not DIGEST.fullmatch(text):
         raise ImageError(f"{text!r} is not a supported digest (sha256)")
     return text
 
 
-def _mapping(tree: Any) -> Mapping[str, Any]:
+def _require_fields(tree: Any) -> Mapping[str, Any]:
     if not isinstance(tree, Mapping | None):
         raise ImageError("the manifest is malformed")
     return fields(tree)
 
 
-def _sequence(tree: Any) -> Sequence[Any]:
+def _require_list(tree: Any) -> Sequence[Any]:
     if not isinstance(tree, list):
         raise ImageError("the manifest is malformed")
     return tree

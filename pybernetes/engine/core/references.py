@@ -10,16 +10,17 @@ from pybernetes.primitives.dataclass import dataclass
 
 HUB = "docker.io"
 OFFICIAL = "library/"
+"""The path prefix of Docker Hub's official images."""
 DEFAULT_TAG = "latest"
 PATH_CHARACTERS_MAX = 255
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
 _LABEL = "(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9])"
 _HOST = re.compile(rf"(?:{_LABEL}(?:\.{_LABEL})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?")
-_PART = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
-_PATH = re.compile(f"{_PART}(?:/{_PART})*")
+_COMPONENT = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_PATH = re.compile(f"{_COMPONENT}(?:/{_COMPONENT})*")
 _TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
-_ID = re.compile("[a-f0-9]{64}")
+_IMAGE_ID = re.compile("[a-f0-9]{64}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,24 +49,26 @@ class Reference:
 
 def parse(text: str) -> Reference:
     """Parse an image reference; a digest takes precedence over a tag. Raises ValueError."""
-    if _ID.fullmatch(text):
+    if _IMAGE_ID.fullmatch(text):
         raise ValueError(
             f"invalid repository name ({text}), cannot specify 64-byte hexadecimal strings"
         )
-    registry, rest = _split(text)
-    rest, at, digest = rest.partition("@")
+    registry, rest = _split_registry(text)
+    rest, at_sign, digest = rest.partition("@")
     path, colon, tag = rest.partition(":")
     if path != path.lower():
         raise ValueError(f"invalid reference format: repository name ({path}) must be lowercase")
     if (
         not (_HOST.fullmatch(registry) and _PATH.fullmatch(path))
         or (colon and not _TAG.fullmatch(tag))
-        or (at and not DIGEST.fullmatch(digest))
+        or (at_sign and not DIGEST.fullmatch(digest))
     ):
         raise ValueError("invalid reference format")
     if len(path) > PATH_CHARACTERS_MAX:
         raise ValueError(f"repository name must not be more than {PATH_CHARACTERS_MAX} characters")
-    return Reference(registry, path, "" if digest else tag or DEFAULT_TAG, digest)
+    if digest:
+        return Reference(registry, path, digest=digest)
+    return Reference(registry, path, tag=tag or DEFAULT_TAG)
 
 
 def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
@@ -74,17 +77,19 @@ def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
     A pull or push records a digest under the repository's name. Differs: other images are never
     pulled, even with `imagePullPolicy: Always`.
     """
-    repositories = (_split(name.partition("@")[0]) for name in names if "@" in name)
-    return (reference.registry, reference.path) not in repositories
+    pulled_from = (_split_registry(name.partition("@")[0]) for name in names if "@" in name)
+    return (reference.registry, reference.path) not in pulled_from
 
 
-def _split(text: str) -> tuple[str, str]:
+def _split_registry(text: str) -> tuple[str, str]:
     """Split off the registry, if the first path component looks like a host name."""
     host, slash, rest = text.partition("/")
     if not slash:
         return HUB, OFFICIAL + text
-    if not (host == "localhost" or "." in host or ":" in host or host != host.lower()):
+    is_host = host == "localhost" or "." in host or ":" in host or host != host.lower()
+    if not is_host:
         return HUB, text
     if host in (HUB, f"index.{HUB}"):
-        return HUB, rest if "/" in rest else OFFICIAL + rest
+        path = rest if "/" in rest else OFFICIAL + rest
+        return HUB, path
     return host, rest

@@ -29,7 +29,7 @@ from pybernetes.formats.go_json import fields, first_value
 from pybernetes.logs import get_logger
 
 from ..core.logins import Login
-from ..core.manifests import ACCEPTED, DOCUMENT_BYTES_MAX, Blob, ImageError, digest_of
+from ..core.manifests import DOCUMENT_BYTES_MAX, MEDIA_TYPES, Blob, ImageError, digest_of
 from ..core.references import HUB, Reference
 
 HUB_HOST = f"registry-1.{HUB}"
@@ -111,12 +111,12 @@ class Registry:
 
     async def manifest(self, version: str) -> tuple[Any, str]:
         """Return a manifest, by tag or digest, and its digest. Raises ImageError."""
-        return await self._document(f"manifests/{version}", ", ".join(ACCEPTED), version)
+        return await self._document(f"manifests/{version}", ", ".join(MEDIA_TYPES), version)
 
     async def digest(self, version: str) -> str:
         """Return a manifest's digest; empty if the registry does not report it."""
         try:
-            _, digest = await self._fetch("HEAD", f"manifests/{version}", ", ".join(ACCEPTED))
+            _, digest = await self._fetch("HEAD", f"manifests/{version}", ", ".join(MEDIA_TYPES))
         except _MethodNotAllowed:
             _, digest = await self.manifest(version)
         return digest
