@@ -1,31 +1,45 @@
 """Compiles seccomp profiles in Docker's format into filters for the kernel.
 
+libseccomp compiles the rules that apply to this machine and to a container's capabilities. If the
+profile denies calls by default, a few instructions of our own come first: see `_newer_calls_guard`.
+
 Source: https://docs.docker.com/engine/security/seccomp, seccomp_rule_add(3).
 """
 
 import base64
 import ctypes
+import errno
 import json
 import os
 import struct
-from collections.abc import Sequence
-from itertools import product
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from typing import Any, Final, NamedTuple
 
 from pybernetes.linux.memory_files import memory_file
 from pybernetes.primitives.memo import memoized
 
 LIBRARY = "libseccomp.so.2"
-MACHINES: Final[dict[str, tuple[str, tuple[int, ...]]]] = {
-    "x86_64": ("amd64", (0x40000003, 0x4000003E)),  # including its 32-bit ABIs
-    "aarch64": ("arm64", (0x40000028,)),
-    "riscv64": ("riscv64", ()),
-    "ppc64le": ("ppc64le", ()),
-    "s390x": ("s390x", ()),
+
+JsonObject = Mapping[str, Any]
+
+
+class Machine(NamedTuple):
+    name_in_profiles: str
+    other_architectures: tuple[int, ...] = ()
+    """The 32-bit ABIs whose programs the machine also runs."""
+
+
+ARCH_X86 = 0x40000003
+ARCH_X32 = 0x4000003E
+ARCH_ARM = 0x40000028
+MACHINES: Final = {
+    "x86_64": Machine("amd64", (ARCH_X86, ARCH_X32)),
+    "aarch64": Machine("arm64", (ARCH_ARM,)),
+    "riscv64": Machine("riscv64"),
+    "ppc64le": Machine("ppc64le"),
+    "s390x": Machine("s390x"),
 }
-"""By machine type: its architecture name in profiles, and the additional architectures that it
-runs.
-"""
 ACTIONS: Final = {
     "SCMP_ACT_KILL": 0,
     "SCMP_ACT_KILL_THREAD": 0,
@@ -35,135 +49,180 @@ ACTIONS: Final = {
     "SCMP_ACT_LOG": 0x7FFC0000,
     "SCMP_ACT_ALLOW": 0x7FFF0000,
 }
-COMPARISONS = ("", "NE", "LT", "LE", "EQ", "GE", "GT", "MASKED_EQ")
-EPERM, ENOSYS = 1, 38
-NO_NEW_PRIVILEGES, OPTIMIZE, TREE = 3, 8, 2
-"""libseccomp filter attributes: no_new_privs on load, and binary-tree optimization."""
+PERMISSIVE_ACTIONS: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
+OPERATORS = ("", "NE", "LT", "LE", "EQ", "GE", "GT", "MASKED_EQ")
+"""The members of enum scmp_compare, in order."""
+
+# Attributes of a libseccomp filter, and the value that selects a binary search
+ATTRIBUTE_NO_NEW_PRIVILEGES = 3
+ATTRIBUTE_OPTIMIZE = 8
+BINARY_TREE = 2
+
 UNKNOWN_CALL = -1
-PERMISSIVE: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
-X32 = 0x4000003E
 ARM_PRIVATE_CALLS = 0xF0000
-"""The first syscall number that is not assigned chronologically: ARM's private syscalls, then
-x32's.
-"""
-LOAD, IF_EQUAL, IF_GREATER, IF_AT_LEAST, RETURN = 0x20, 0x15, 0x25, 0x35, 0x06
-NUMBER_OFFSET, ARCHITECTURE_OFFSET = 0, 4
+"""Calls below this number are numbered by age. ARM's private calls start here, and x32's follow."""
+
+# BPF operations
+LOAD_WORD = 0x20
+JUMP_IF_EQUAL = 0x15
+JUMP_IF_GREATER = 0x25
+JUMP_IF_AT_LEAST = 0x35
+RETURN = 0x06
+
+# Offsets in struct seccomp_data
+NUMBER_OFFSET = 0
+ARCHITECTURE_OFFSET = 4
 
 
 @memoized
 def compiled(text: str, capabilities: frozenset[str]) -> str:
     """Compile a profile to base64-encoded BPF. Raises ValueError if it is invalid."""
+    library = _load_library()
+    try:
+        program = _compile_profile(library, json.loads(text), capabilities)
+    except (KeyError, TypeError, AttributeError, json.JSONDecodeError) as error:
+        raise ValueError(f"not a seccomp profile: {error!r}") from error
+    return base64.b64encode(program).decode()
+
+
+def _load_library() -> ctypes.CDLL:
     try:
         library = ctypes.CDLL(LIBRARY)
     except OSError as error:
         raise ValueError(f"seccomp profiles need {LIBRARY}, which this node lacks") from error
     library.seccomp_init.restype = ctypes.c_void_p
-    try:
-        profile = json.loads(text)
-        default = _action(profile["defaultAction"], profile.get("defaultErrnoRet", EPERM))
-        context = ctypes.c_void_p(library.seccomp_init(ctypes.c_uint32(default)))
-        try:
-            _fill(library, context, profile, default, capabilities)
-            guard = b"" if default in PERMISSIVE else _newer_calls_guard(library, profile)
-            return base64.b64encode(guard + _exported(library, context)).decode()
-        finally:
-            library.seccomp_release(context)
-    except (KeyError, TypeError, AttributeError, json.JSONDecodeError) as error:
-        raise ValueError(f"not a seccomp profile: {error!r}") from error
+    library.seccomp_arch_native.restype = ctypes.c_uint32
+    return library
 
 
-def _fill(
-    library: ctypes.CDLL,
-    context: ctypes.c_void_p,
-    profile: dict[str, Any],
-    default: int,
-    capabilities: frozenset[str],
-) -> None:
-    machine, others = MACHINES[os.uname().machine]
-    for other in others:
-        library.seccomp_arch_add(context, ctypes.c_uint32(other))
-    library.seccomp_attr_set(context, NO_NEW_PRIVILEGES, 0)
-    library.seccomp_attr_set(context, OPTIMIZE, TREE)
-    for rule in profile.get("syscalls") or ():
-        action = _action(rule["action"], rule.get("errnoRet", EPERM))
-        if action == default or not _applies(rule, machine, capabilities):
-            continue
-        for name, tests in product(_names(rule), _alternatives(rule.get("args") or ())):
-            number = library.seccomp_syscall_resolve_name(name.encode())
-            if number == UNKNOWN_CALL:
-                continue  # unknown to this libseccomp, or specific to another architecture
-            code = library.seccomp_rule_add_array(
-                context, ctypes.c_uint32(action), number, len(tests), b"".join(tests)
-            )
-            if code != 0:
-                raise ValueError(f"seccomp rule of {name}: {os.strerror(-code)}")
+def _compile_profile(
+    library: ctypes.CDLL, profile: JsonObject, capabilities: frozenset[str]
+) -> bytes:
+    default_action = _action(profile["defaultAction"], profile.get("defaultErrnoRet", errno.EPERM))
+    machine = MACHINES[os.uname().machine]
+    rules = profile.get("syscalls") or ()
+    with closing(_FilterBuilder(library, machine, default_action)) as builder:
+        for rule in rules:
+            action = _action(rule["action"], rule.get("errnoRet", errno.EPERM))
+            # libseccomp refuses a rule that has the default action.
+            if action == default_action or not _applies(rule, machine, capabilities):
+                continue
+            for call_name in _call_names(rule):
+                for comparisons in _alternatives(rule.get("args") or ()):
+                    builder.add_rule(call_name, comparisons, action)
+        program = builder.export()
+    if default_action in PERMISSIVE_ACTIONS:
+        return program
+    return _newer_calls_guard(library, machine, rules) + program
 
 
-def _names(rule: dict[str, Any]) -> list[str]:
+class _FilterBuilder:
+    """A filter context of libseccomp. Its methods raise ValueError."""
+
+    def __init__(self, library: ctypes.CDLL, machine: Machine, default_action: int) -> None:
+        self._library = library
+        self._context = ctypes.c_void_p(library.seccomp_init(ctypes.c_uint32(default_action)))
+        for architecture in machine.other_architectures:
+            library.seccomp_arch_add(self._context, ctypes.c_uint32(architecture))
+        library.seccomp_attr_set(self._context, ATTRIBUTE_NO_NEW_PRIVILEGES, 0)
+        library.seccomp_attr_set(self._context, ATTRIBUTE_OPTIMIZE, BINARY_TREE)
+
+    def add_rule(self, call_name: str, comparisons: Sequence[bytes], action: int) -> None:
+        """Take an action for a call whose arguments pass all the comparisons."""
+        number = self._library.seccomp_syscall_resolve_name(call_name.encode())
+        if number == UNKNOWN_CALL:
+            return  # unknown to this libseccomp, or specific to another architecture
+        result = self._library.seccomp_rule_add_array(
+            self._context, ctypes.c_uint32(action), number, len(comparisons), b"".join(comparisons)
+        )
+        if result != 0:
+            raise ValueError(f"seccomp rule of {call_name}: {os.strerror(-result)}")
+
+    def export(self) -> bytes:
+        """Return the BPF program."""
+        with open(memory_file("seccomp"), "rb") as file:
+            result = self._library.seccomp_export_bpf(self._context, file.fileno())
+            if result != 0:
+                raise ValueError(f"seccomp: {os.strerror(-result)}")
+            file.seek(0)
+            return file.read()
+
+    def close(self) -> None:
+        self._library.seccomp_release(self._context)
+
+
+def _action(name: str, error_number: int) -> int:
+    if name not in ACTIONS:
+        raise ValueError(f"seccomp action {name} is not supported, only {', '.join(ACTIONS)}")
+    if name == "SCMP_ACT_ERRNO":
+        return ACTIONS[name] | error_number
+    return ACTIONS[name]
+
+
+def _applies(rule: JsonObject, machine: Machine, capabilities: frozenset[str]) -> bool:
+    """Return whether a container meets all that a rule includes, and nothing that it excludes."""
+    includes = rule.get("includes") or {}
+    excludes = rule.get("excludes") or {}
+    required = {name.removeprefix("CAP_") for name in includes.get("caps") or ()}
+    excluded = {name.removeprefix("CAP_") for name in excludes.get("caps") or ()}
+    if includes.get("arches") and machine.name_in_profiles not in includes["arches"]:
+        return False
+    if excludes.get("arches") and machine.name_in_profiles in excludes["arches"]:
+        return False
+    return required <= capabilities and excluded.isdisjoint(capabilities)
+
+
+def _call_names(rule: JsonObject) -> list[str]:
     return list(rule.get("names") or [rule["name"]])
 
 
-def _alternatives(comparisons: Sequence[dict[str, Any]]) -> list[list[bytes]]:
-    """Return the comparisons of each rule to add; as in runc, repeated arguments are ORed."""
-    tests = [_comparison(each) for each in comparisons]
-    is_repeated = len({each["index"] for each in comparisons}) < len(tests)
-    return [[each] for each in tests] if is_repeated else [tests]
+def _alternatives(comparisons: Sequence[JsonObject]) -> list[list[bytes]]:
+    """Return the comparisons of each libseccomp rule that a rule of a profile needs.
+
+    As in runc, all must hold, but one is enough if an argument is compared more than once.
+    """
+    encoded = [_encode_comparison(comparison) for comparison in comparisons]
+    arguments = {comparison["index"] for comparison in comparisons}
+    if len(arguments) < len(comparisons):
+        return [[comparison] for comparison in encoded]
+    return [encoded]
 
 
-def _newer_calls_guard(library: ctypes.CDLL, profile: dict[str, Any]) -> bytes:
+def _encode_comparison(comparison: JsonObject) -> bytes:
+    """Encode a struct scmp_arg_cmp."""
+    operator = OPERATORS.index(comparison["op"].removeprefix("SCMP_CMP_"))
+    return struct.pack(
+        "IIQQ", comparison["index"], operator, comparison["value"], comparison.get("valueTwo", 0)
+    )
+
+
+def _newer_calls_guard(
+    library: ctypes.CDLL, machine: Machine, rules: Sequence[JsonObject]
+) -> bytes:
     """Return instructions that fail calls newer than any in the profile with ENOSYS, as runc does.
 
     A C library tries new calls first, and falls back to old ones only on that error.
     """
-    names = [name.encode() for rule in profile.get("syscalls") or () for name in _names(rule)]
-    native = library.seccomp_arch_native() & 0xFFFFFFFF
-    program: list[tuple[int, int, int, int]] = []
-    for architecture in sorted({native, *MACHINES[os.uname().machine][1]} - {X32}):
+    names = [name.encode() for rule in rules for name in _call_names(rule)]
+    # The kernel reports the calls of x32 as those of x86_64.
+    architectures = {library.seccomp_arch_native(), *machine.other_architectures} - {ARCH_X32}
+    program = []
+    for architecture in sorted(architectures):
         token = ctypes.c_uint32(architecture)
-        numbers = (library.seccomp_syscall_resolve_name_arch(token, name) for name in names)
-        newest = max((each for each in numbers if each < ARM_PRIVATE_CALLS), default=UNKNOWN_CALL)
-        if newest >= 0:
-            program += [
-                (LOAD, 0, 0, ARCHITECTURE_OFFSET),
-                (IF_EQUAL, 0, 4, architecture),
-                (LOAD, 0, 0, NUMBER_OFFSET),
-                (IF_GREATER, 0, 2, newest),
-                (IF_AT_LEAST, 1, 0, ARM_PRIVATE_CALLS),
-                (RETURN, 0, 0, ACTIONS["SCMP_ACT_ERRNO"] | ENOSYS),
+        numbers = [library.seccomp_syscall_resolve_name_arch(token, name) for name in names]
+        ordinary_numbers = [number for number in numbers if 0 <= number < ARM_PRIVATE_CALLS]
+        if ordinary_numbers:
+            program += [  # every jump leads past the RETURN
+                _instruction(LOAD_WORD, ARCHITECTURE_OFFSET),
+                _instruction(JUMP_IF_EQUAL, architecture, skip_unless=4),
+                _instruction(LOAD_WORD, NUMBER_OFFSET),
+                _instruction(JUMP_IF_GREATER, max(ordinary_numbers), skip_unless=2),
+                _instruction(JUMP_IF_AT_LEAST, ARM_PRIVATE_CALLS, skip_if=1),
+                _instruction(RETURN, ACTIONS["SCMP_ACT_ERRNO"] | errno.ENOSYS),
             ]
-    return b"".join(struct.pack("HBBI", *each) for each in program)
+    return b"".join(program)
 
 
-def _applies(rule: dict[str, Any], machine: str, capabilities: frozenset[str]) -> bool:
-    includes, excludes = rule.get("includes") or {}, rule.get("excludes") or {}
-    required = {each.removeprefix("CAP_") for each in includes.get("caps") or ()}
-    excluded = {each.removeprefix("CAP_") for each in excludes.get("caps") or ()}
-    return (
-        machine in (includes.get("arches") or [machine])
-        and machine not in (excludes.get("arches") or ())
-        and required <= capabilities
-        and not excluded & capabilities
-    )
-
-
-def _action(name: str, error: int) -> int:
-    if name not in ACTIONS:
-        raise ValueError(f"seccomp action {name} is not supported, only {', '.join(ACTIONS)}")
-    return ACTIONS[name] | (error if name == "SCMP_ACT_ERRNO" else 0)
-
-
-def _comparison(comparison: dict[str, Any]) -> bytes:
-    """Pack an argument comparison (struct scmp_arg_cmp)."""
-    operation = COMPARISONS.index(comparison["op"].removeprefix("SCMP_CMP_"))
-    return struct.pack(
-        "IIQQ", comparison["index"], operation, comparison["value"], comparison.get("valueTwo", 0)
-    )
-
-
-def _exported(library: ctypes.CDLL, context: ctypes.c_void_p) -> bytes:
-    descriptor = memory_file("seccomp")
-    with open(descriptor, "rb") as file:
-        if code := library.seccomp_export_bpf(context, descriptor):
-            raise ValueError(f"seccomp: {os.strerror(-code)}")
-        file.seek(0)
-        return file.read()
+def _instruction(operation: int, value: int, *, skip_if: int = 0, skip_unless: int = 0) -> bytes:
+    """Encode a struct sock_filter. A jump skips instructions if, or unless, its test holds."""
+    return struct.pack("HBBI", operation, skip_if, skip_unless, value)
