@@ -18,7 +18,7 @@ from .file_trees import TreeNode
 
 def header_of_file(node: TreeNode, status: os.stat_result, owners: OwnerKeeping | None) -> TarInfo:
     """Return the header of a file in a tree with these `owners`, given the file's lstat."""
-    entry = tree_stream.Entry(
+    entry = tree_stream.FileHeader(
         depth=0,
         name=b"",
         mode=status.st_mode,

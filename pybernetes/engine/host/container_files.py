@@ -26,8 +26,9 @@ def remove(path: Path) -> None:
 
 
 def run_as_root(command: str, *arguments: object) -> None:
-    """Run PROGRAM, which may use the files of every container user. Raises OSError."""
+    """Run a command of `file_worker.py`, whose first argument is a path. Raises OSError."""
     argv = (*PROGRAM, command, *map(str, arguments))
+    # The worker exits when its standard input closes, so it never outlives this process.
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
         cause = process.stderr.read().decode(errors="replace").strip()

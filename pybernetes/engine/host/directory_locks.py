@@ -6,7 +6,7 @@ The kernel releases a directory lock when its process exits, even after a crash.
 import fcntl
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from pybernetes.linux.files import DIRECTORY_FLAGS
@@ -24,12 +24,11 @@ def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
         descriptor = os.open(path, DIRECTORY_FLAGS)
     except FileNotFoundError:
         return None
-    try:
-        fcntl.flock(descriptor, kind | (0 if wait else fcntl.LOCK_NB))
-        if is_same(path, descriptor):
+    operation = kind if wait else kind | fcntl.LOCK_NB
+    with suppress(BlockingIOError):
+        fcntl.flock(descriptor, operation)
+        if is_same(path, descriptor):  # the last holder may have moved or removed the directory
             return descriptor
-    except BlockingIOError:
-        pass
     os.close(descriptor)
     return None
 
@@ -42,7 +41,8 @@ def locked(path: Path, kind: int, *, wait: bool = False) -> Iterator[int | None]
         yield descriptor
     finally:
         if descriptor is not None:
-            fcntl.flock(descriptor, fcntl.LOCK_UN)  # another thread may have forked
+            # Closing is not enough if another thread has forked, and so copied the descriptor.
+            fcntl.flock(descriptor, fcntl.LOCK_UN)
             os.close(descriptor)
 
 

@@ -12,14 +12,20 @@ import threading
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-import msgspec
-
 from pybernetes.linux import IS_LINUX
 from pybernetes.linux.files import sync_directory, sync_file_system
 from pybernetes.linux.removal import remove_tree
 from pybernetes.linux.users import Ids
 
-from . import container_files, recorded_volumes, tree_stream, usage, volume_owners
+from . import (
+    container_files,
+    recorded_volumes,
+    tree_reader,
+    tree_writer,
+    usage,
+    volume_owners,
+)
+from .tree_stream import FileHeader, TreeItem
 
 
 def copy(source: Path, partial: Path, target: Path) -> None:
@@ -29,8 +35,8 @@ def copy(source: Path, partial: Path, target: Path) -> None:
     is_recorded = recorded_volumes.marker(source).exists()
     try:
         if IS_LINUX:
-            records = tree_stream.read(source.parent, [source.name])
-            tree_stream.write(partial.parent, _changed(records, 0, name=os.fsencode(partial.name)))
+            items = tree_reader.read_trees(source.parent, [source.name])
+            tree_writer.write_trees(partial.parent, _with_top_name(items, partial.name))
             sync_file_system(partial)
         else:  # without containers, nothing changes files during the copy or owns any
             shutil.copytree(source, partial, symlinks=True)
@@ -49,23 +55,29 @@ def copy(source: Path, partial: Path, target: Path) -> None:
 def copy_for(source: Path, target: Path, owner: Ids) -> None:
     """Fill `target` with copies of the entries of `source`, all with one owner. Raises OSError."""
     _require_space(source, target)
-    records = tree_stream.read(source, os.listdir(source))
-    tree_stream.write(target, _changed(records, sys.maxsize, uid=owner.uid, gid=owner.gid))
+    items = tree_reader.read_trees(source, os.listdir(source))
+    tree_writer.write_trees(target, _with_owner(items, owner))
 
 
 def _require_space(source: Path, directory: Path) -> None:
-    """Do not fill the disk on every attempt."""
-    if (needed := usage.of_directory(source).bytes) > shutil.disk_usage(directory).free:
+    """Fail early if a copy cannot fit, or every attempt would fill the disk."""
+    needed = usage.of_directory(source).bytes
+    if needed > shutil.disk_usage(directory).free:
         raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: the copy needs {needed} bytes")
 
 
-def _changed(
-    records: Iterable[tree_stream.Record], depth: int, **fields: object
-) -> Iterator[tree_stream.Record]:
-    """Set fields of the entries down to this depth."""
-    for each in records:
-        is_changed = isinstance(each, tree_stream.Entry) and each.depth <= depth
-        yield msgspec.structs.replace(each, **fields) if is_changed else each
+def _with_top_name(items: Iterable[TreeItem], name: str) -> Iterator[TreeItem]:
+    for item in items:
+        if isinstance(item, FileHeader) and item.depth == 0:
+            item.name = os.fsencode(name)
+        yield item
+
+
+def _with_owner(items: Iterable[TreeItem], owner: Ids) -> Iterator[TreeItem]:
+    for item in items:
+        if isinstance(item, FileHeader):
+            item.uid, item.gid = owner
+        yield item
 
 
 def _exit_with_agent() -> None:
@@ -88,13 +100,14 @@ def main(*arguments: str) -> None:
         match arguments:
             case ("copy", source, partial, target):
                 copy(Path(source), Path(partial), Path(target))
-            case ("copy-for", source, target, *ids):
-                copy_for(Path(source), Path(target), Ids(*map(int, ids)))
-            case ("convert", path, *ids):
-                old, new = (Ids(*map(int, each)) for each in (ids[:2], ids[2:]))
+            case ("copy-for", source, target, uid, gid):
+                copy_for(Path(source), Path(target), Ids(int(uid), int(gid)))
+            case ("convert", path, old_uid, old_gid, new_uid, new_gid):
+                old = Ids(int(old_uid), int(old_gid))
+                new = Ids(int(new_uid), int(new_gid))
                 volume_owners.convert(Path(path), old, new)
-            case ("realize", path, *ids):
-                recorded_volumes.realize(Path(path), Ids(*map(int, ids)))
+            case ("realize", path, uid, gid):
+                recorded_volumes.realize(Path(path), Ids(int(uid), int(gid)))
             case ("remove", path):
                 remove_tree(path)
     except OSError as error:

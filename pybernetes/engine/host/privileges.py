@@ -11,7 +11,7 @@ from .user_namespace import is_inside
 
 
 def is_root() -> bool:
-    """Return whether it may mount and chown, if only in a rootless cluster's namespaces."""
+    """Return whether this process may mount and chown, if only in its user namespace."""
     return is_inside() or _is_root_with(SYS_ADMIN)
 
 
@@ -21,12 +21,12 @@ def is_host_root() -> bool:
 
 
 def can_switch_users() -> bool:
-    """Return whether it may start and stop processes of other users."""
+    """Return whether this process may start and stop processes of other users."""
     return _is_root_with(KILL, SETGID, SETUID)
 
 
 @lru_cache(maxsize=2)
-def _is_root_with(*numbers: int) -> bool:
-    if SYS_ADMIN in numbers and is_gvisor():
+def _is_root_with(*required: int) -> bool:
+    if SYS_ADMIN in required and is_gvisor():  # gVisor's CAP_SYS_ADMIN is of no use
         return False
-    return os.geteuid() == 0 and capabilities.has(*numbers)
+    return os.geteuid() == 0 and capabilities.has(*required)

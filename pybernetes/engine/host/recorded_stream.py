@@ -1,4 +1,4 @@
-"""Converts the entries of a tree between recorded owners and what a container sees."""
+"""Converts the headers of a `tree_stream` between recorded owners and what a container sees."""
 
 import os
 from collections.abc import Collection, Iterable, Iterator
@@ -9,7 +9,7 @@ from pybernetes.linux.ownership_records import can_have_record
 from pybernetes.linux.users import Ids
 from pybernetes.linux.xattrs import CAPABILITY
 
-from . import tree_stream
+from .tree_stream import FileHeader, TreeItem
 
 PREFIX: Final = ownership_records.PREFIX.encode()
 STAT: Final = ownership_records.STAT.encode()
@@ -18,19 +18,17 @@ RECORDED_CAPABILITY: Final = PREFIX + REAL_CAPABILITY
 ROOT: Final = Ids(uid=0, gid=0)
 
 
-def as_seen(
-    records: Iterable[tree_stream.Record], names: Collection[str]
-) -> Iterator[tree_stream.Record]:
+def as_seen(items: Iterable[TreeItem], names: Collection[str]) -> Iterator[TreeItem]:
     """Apply and drop the records in the trees with these names, which only a tracer has used.
 
     This user's other files are root's, or their directory's if they cannot have a record.
     """
     owner_by_depth = [ROOT]  # of the directory that the entries of each depth are in
     is_recorded = False
-    for item in records:
-        if isinstance(item, tree_stream.Entry) and item.depth == 0:
+    for item in items:
+        if isinstance(item, FileHeader) and item.depth == 0:
             is_recorded = os.fsdecode(item.name) in names
-        if isinstance(item, tree_stream.Entry) and is_recorded:
+        if isinstance(item, FileHeader) and is_recorded:
             del owner_by_depth[item.depth + 1 :]
             if item.uid == os.geteuid():
                 item.uid, item.gid = ROOT if can_have_record(item.mode) else owner_by_depth[-1]
@@ -39,27 +37,28 @@ def as_seen(
         yield item
 
 
-def apply_record(entry: tree_stream.Entry) -> None:
-    """Give an entry its recorded owner, mode and capabilities, if any, and drop the record."""
-    if ownership := ownership_records.parse(dict(entry.xattrs).get(STAT, b""), entry.mode):
-        entry.uid, entry.gid, entry.mode = ownership
-    _rename_xattr(entry, old=RECORDED_CAPABILITY, new=REAL_CAPABILITY)
-    drop_record(entry)
+def apply_record(header: FileHeader) -> None:
+    """Give a file its recorded owner, mode and capabilities, if any, and drop the record."""
+    stored = dict(header.xattrs).get(STAT, b"")
+    if ownership := ownership_records.parse(stored, header.mode):
+        header.uid, header.gid, header.mode = ownership
+    _rename_xattr(header, old=RECORDED_CAPABILITY, new=REAL_CAPABILITY)
+    drop_record(header)
 
 
-def drop_record(entry: tree_stream.Entry) -> None:
-    entry.xattrs = [(name, value) for name, value in entry.xattrs if not name.startswith(PREFIX)]
+def drop_record(header: FileHeader) -> None:
+    header.xattrs = [(name, value) for name, value in header.xattrs if not name.startswith(PREFIX)]
 
 
-def _rename_xattr(entry: tree_stream.Entry, *, old: bytes, new: bytes) -> None:
-    entry.xattrs = [(new if name == old else name, value) for name, value in entry.xattrs]
+def _rename_xattr(header: FileHeader, *, old: bytes, new: bytes) -> None:
+    header.xattrs = [(new if name == old else name, value) for name, value in header.xattrs]
 
 
-def record(entry: tree_stream.Entry, *, has_owner: bool) -> None:
-    """Move an entry's owner, mode and capabilities to a record, in place of any that it has."""
-    drop_record(entry)
-    _rename_xattr(entry, old=REAL_CAPABILITY, new=RECORDED_CAPABILITY)
-    if has_owner and can_have_record(entry.mode):
-        value = ownership_records.Ownership(entry.uid, entry.gid, entry.mode).format()
-        entry.xattrs.append((STAT, value))
-        entry.mode = ownership_records.real_mode(entry.mode)
+def record(header: FileHeader, *, has_owner: bool) -> None:
+    """Move a file's owner, mode and capabilities to a record, in place of any that it has."""
+    drop_record(header)
+    _rename_xattr(header, old=REAL_CAPABILITY, new=RECORDED_CAPABILITY)
+    if has_owner and can_have_record(header.mode):
+        value = ownership_records.Ownership(header.uid, header.gid, header.mode).format()
+        header.xattrs.append((STAT, value))
+        header.mode = ownership_records.real_mode(header.mode)

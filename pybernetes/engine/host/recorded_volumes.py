@@ -20,7 +20,7 @@ from pybernetes.linux.xattrs import CAPABILITY, xattr_names
 from . import container_files, directory_locks, privileges, user_namespace, volume_owners
 from .owner_keeping import OwnerKeeping
 
-OPEN: Final = 0o777
+NEW_VOLUME_MODE: Final = 0o777
 """The mode of a new PV. With it, recording root as the owner locks no user out of older data."""
 
 
@@ -31,29 +31,40 @@ def marker(volume: Path) -> Path:
 
 def mark(volume: Path) -> None:
     """Mark a PV, durably. Raises OSError."""
-    (directory := marker(volume).parent).mkdir(exist_ok=True)
-    marker(volume).touch()
-    sync_directory(directory)
+    path = marker(volume)
+    path.parent.mkdir(exist_ok=True)
+    path.touch()
+    sync_directory(path.parent)
 
 
 def adapt(volume: Path, owners: OwnerKeeping) -> None:
     """Prepare a provisioned PV for this node's containers; this may be slow. Raises OSError."""
     if owners.are_recorded:
-        if not marker(volume).exists() and not any(_may_have_record(*x) for x in _files(volume)):
-            mark(volume)
-        is_open = (info := volume.stat()).st_mode & OPEN == OPEN and info.st_uid == os.geteuid()
-        if is_open and not ownership_records.read(volume, info.st_mode):
-            ownership_records.write(volume, Ownership(0, 0, info.st_mode))
+        _prepare_for_tracer(volume)
     elif marker(volume).exists():
-        last = ID_MAX if privileges.is_root() else 0
-        ids = user_namespace.nearest_uid(last), user_namespace.nearest_gid(last)
-        container_files.run_as_root("realize", volume, *ids)
+        highest_id = ID_MAX if privileges.is_root() else 0
+        last_uid = user_namespace.nearest_uid(highest_id)
+        last_gid = user_namespace.nearest_gid(highest_id)
+        container_files.run_as_root("realize", volume, last_uid, last_gid)
+
+
+def _prepare_for_tracer(volume: Path) -> None:
+    """Mark a PV unless it may have forged records, and record root as the owner of a new one."""
+    if not marker(volume).exists() and not _may_have_records(volume):
+        mark(volume)
+    info = volume.stat()
+    is_open_to_all = info.st_mode & NEW_VOLUME_MODE == NEW_VOLUME_MODE
+    is_own = info.st_uid == os.geteuid()
+    if is_open_to_all and is_own and not ownership_records.read(volume, info.st_mode):
+        ownership_records.write(volume, Ownership(uid=0, gid=0, mode=info.st_mode))
 
 
 def owners_mark(volume: Path) -> bytes:
     """Return the `volume_owners` mark of a marked PV: files from before records have no owner."""
-    modes = ((path, x.st_mode) for path, x in _files(volume) if can_have_record(x.st_mode))
-    return b"" if all(ownership_records.read(*each) for each in modes) else volume_owners.ONE_OWNER
+    for path, info in _walk_bottom_up(volume):
+        if can_have_record(info.st_mode) and not ownership_records.read(path, info.st_mode):
+            return volume_owners.ONE_OWNER
+    return volume_owners.REAL_IDS
 
 
 def realize(volume: Path, last: Ids) -> None:
@@ -67,47 +78,67 @@ def realize(volume: Path, last: Ids) -> None:
         if last.uid and volume_owners.ATTRIBUTE not in xattr_names(str(volume)):
             with suppress(OSError):  # without attributes, it has no records either
                 os.setxattr(volume, volume_owners.ATTRIBUTE, owners_mark(volume))
-        for path, info in _files(volume) if os.geteuid() == 0 else ():  # or the records just lapse
-            _realize(path, info, last)
+        if os.geteuid() == 0:  # another user cannot apply the records, which lapse with the mark
+            for path, info in _walk_bottom_up(volume):
+                _realize_file(path, info, last)
         sync_file_system(volume)
         marker(volume).unlink()
         sync_directory(marker(volume).parent)
 
 
-def _realize(path: str, info: os.stat_result, last: Ids) -> None:
-    is_recordable = can_have_record(info.st_mode)
-    is_own = info.st_uid == os.geteuid()
-    source = os.path.dirname(path) if is_own and not is_recordable else None
-    found = (source, os.stat(source).st_mode) if source else (path, info.st_mode)
-    if record := ownership_records.read(*found):
-        ids, mode = (min(record.uid, last.uid), min(record.gid, last.gid)), record.mode
-        if ids != (info.st_uid, info.st_gid):
-            os.chown(path, *ids, follow_symlinks=False)
-        elif is_recordable and any(ids):  # an interrupted run's chown has cleared the setuid bit
-            mode = int(os.getxattr(path, STAT).split(b":")[2], 8)
-        if is_recordable:
-            with suppress(OSError):  # most files have none
-                os.setxattr(path, CAPABILITY, os.getxattr(path, PREFIX + CAPABILITY))
-            os.chmod(path, stat.S_IMODE(mode))
+def _realize_file(path: str, info: os.stat_result, last: Ids) -> None:
+    if ownership := _recorded_ownership(path, info):
+        _apply_ownership(path, info, ownership, last)
     for name in _record_names(path, info):
         os.removexattr(path, name)
 
 
+def _recorded_ownership(path: str, info: os.stat_result) -> Ownership | None:
+    """Return a file's record. This user's symlinks, FIFOs and sockets take their directory's."""
+    if info.st_uid == os.geteuid() and not can_have_record(info.st_mode):
+        directory = os.path.dirname(path)
+        return ownership_records.read(directory, os.stat(directory).st_mode)
+    return ownership_records.read(path, info.st_mode)
+
+
+def _apply_ownership(path: str, info: os.stat_result, ownership: Ownership, last: Ids) -> None:
+    owner = Ids(uid=min(ownership.uid, last.uid), gid=min(ownership.gid, last.gid))
+    had_owner = owner == Ids(info.st_uid, info.st_gid)
+    if not had_owner:
+        os.chown(path, owner.uid, owner.gid, follow_symlinks=False)
+    if not can_have_record(info.st_mode):
+        return
+    mode = ownership.mode
+    if had_owner and owner != Ids(uid=0, gid=0):
+        # An interrupted run's chown has cleared the setuid bit, which the stored text still has.
+        _uid, _gid, octal_mode, *_ = os.getxattr(path, STAT).split(b":")
+        mode = int(octal_mode, 8)
+    with suppress(OSError):  # most files have no capabilities
+        os.setxattr(path, CAPABILITY, os.getxattr(path, PREFIX + CAPABILITY))
+    os.chmod(path, stat.S_IMODE(mode))
+
+
 def _record_names(path: str, info: os.stat_result) -> list[str]:
-    names = xattr_names(path) if can_have_record(info.st_mode) else ()
-    return [each for each in names if each.startswith(PREFIX)]
+    """Return the names of the xattrs that make up a file's record."""
+    if not can_have_record(info.st_mode):
+        return []
+    return [name for name in xattr_names(path) if name.startswith(PREFIX)]
 
 
-def _may_have_record(path: str, info: os.stat_result) -> bool:
-    is_closed = stat.S_ISDIR(info.st_mode) and not os.access(path, os.R_OK | os.X_OK)
-    return is_closed or bool(_record_names(path, info))
+def _may_have_records(volume: Path) -> bool:
+    for path, info in _walk_bottom_up(volume):
+        hides_entries = stat.S_ISDIR(info.st_mode) and not os.access(path, os.R_OK | os.X_OK)
+        if hides_entries or _record_names(path, info):
+            return True
+    return False
 
 
-def _files(volume: Path) -> Iterator[tuple[str, os.stat_result]]:
+def _walk_bottom_up(volume: Path) -> Iterator[tuple[str, os.stat_result]]:
     """Yield the path and lstat of every entry, and of a directory after those in it."""
-    for _, names, files, directory in os.fwalk(volume, topdown=False):
-        for path in (f"/proc/self/fd/{directory}/{name}" for name in (*files, *names)):
-            # A container has removed it, or its directory, which is yielded too, is closed.
+    for _, subdirectories, files, descriptor in os.fwalk(volume, topdown=False):
+        for name in (*files, *subdirectories):
+            path = f"/proc/self/fd/{descriptor}/{name}"
+            # A container may have removed the entry, or have made its directory unsearchable.
             with suppress(FileNotFoundError, PermissionError):
                 yield path, os.lstat(path)
     yield str(volume), volume.stat()

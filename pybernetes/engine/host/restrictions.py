@@ -13,14 +13,16 @@ from pybernetes.machinery.host_restrictions import Restriction
 from ..shim import namespace_probe
 from .privileges import is_root
 
+USERNS_ALLOWED: Final = "/proc/sys/kernel/unprivileged_userns_clone"
+APPARMOR_RESTRICTS: Final = "/proc/sys/kernel/apparmor_restrict_unprivileged_userns"
+APPARMOR_ENABLED: Final = "/sys/module/apparmor/parameters/enabled"
 CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/kubernetes.io")
 
 
 def restriction(*, network: bool) -> Restriction | None:
     """Return what forbids the namespaces, if anything. A fork tries to create them."""
-    return explain(
-        namespace_probe.probe(is_root=is_root(), extra_flags=namespaces.NET if network else 0)
-    )
+    extra_flags = namespaces.NET if network else 0
+    return explain(namespace_probe.probe(is_root=is_root(), extra_flags=extra_flags))
 
 
 def can_trace() -> bool:
@@ -38,27 +40,34 @@ def explain(result: int) -> Restriction | None:
         return host_restrictions.SANDBOX
     if result == namespace_probe.LIMIT_REACHED:
         return host_restrictions.NAMESPACE_LIMIT
-    has_seccomp = "Seccomp:\t2" in read_if_present("/proc/self/status")
-    if os.geteuid() != 0:
-        is_refused = result == namespace_probe.NO_USER_NAMESPACE
-        if is_refused and read_if_present("/proc/sys/kernel/unprivileged_userns_clone") == "0":
-            return host_restrictions.USER_NAMESPACES_OFF
-        is_restricted = (
-            read_if_present("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
-        )
-        if is_restricted and not (is_refused and has_seccomp):
-            return with_profile(host_restrictions.APPARMOR)
-        has_apparmor = read_if_present("/sys/module/apparmor/parameters/enabled") == "Y"
-        if result == namespace_probe.NO_CAPABILITIES and has_apparmor:
-            return with_profile(host_restrictions.APPARMOR)
-    if os.geteuid() == 0 or has_seccomp or any(map(os.path.exists, CONTAINER_MARKERS)):
+    if os.geteuid() == 0:
+        return host_restrictions.UNPRIVILEGED_CONTAINER
+    if result == namespace_probe.NO_USER_NAMESPACE and read_if_present(USERNS_ALLOWED) == "0":
+        return host_restrictions.USER_NAMESPACES_OFF
+    if _is_due_to_apparmor(result):
+        return with_profile(host_restrictions.APPARMOR)
+    if _has_seccomp_filter() or any(os.path.exists(path) for path in CONTAINER_MARKERS):
         return host_restrictions.UNPRIVILEGED_CONTAINER
     return host_restrictions.NAMESPACES_DENIED
 
 
-def with_profile(found: Restriction) -> Restriction:
+def _has_seccomp_filter() -> bool:
+    return "Seccomp:\t2" in read_if_present("/proc/self/status")
+
+
+def _is_due_to_apparmor(result: int) -> bool:
+    if result == namespace_probe.NO_USER_NAMESPACE and _has_seccomp_filter():
+        return False  # a container sees its host's settings, but the filter refuses first
+    if read_if_present(APPARMOR_RESTRICTS) == "1":
+        return True
+    return result == namespace_probe.NO_CAPABILITIES and read_if_present(APPARMOR_ENABLED) == "Y"
+
+
+def with_profile(cause: Restriction) -> Restriction:
     """Replace the fix that lifts AppArmor's restriction for all programs, if a profile will do."""
-    is_possible = own_process.is_claimed and os.path.exists(f"{apparmor.PROFILES}/{apparmor.ABI}")
-    if found == host_restrictions.APPARMOR and is_possible and (script := own_process.script()):
-        return found._replace(fix=apparmor.command_for(script) + host_restrictions.THEN_RESTART)
-    return found
+    if cause != host_restrictions.APPARMOR or not own_process.is_claimed:
+        return cause
+    has_profile_abi = os.path.exists(f"{apparmor.PROFILES}/{apparmor.ABI}")
+    if has_profile_abi and (script := own_process.script()):
+        return cause._replace(fix=apparmor.command_for(script) + host_restrictions.THEN_RESTART)
+    return cause

@@ -2,6 +2,7 @@
 
 import errno
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 from pybernetes.primitives.dataclass import dataclass
@@ -9,7 +10,7 @@ from pybernetes.primitives.dataclass import dataclass
 BLOCK_BYTES = 512
 """The unit of st_blocks."""
 UNREADABLE = (errno.ENOENT, errno.ENOTDIR, errno.EACCES, errno.ENAMETOOLONG, errno.ELOOP)
-"""What a container can cause in its own directory. That must not hide the usage of others."""
+"""The errors that a container can cause in its directory; the rest is still measured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,26 +24,39 @@ class Usage:
 def of_directory(directory: Path) -> Usage:
     """Return a directory's usage; hard links count once, and submounts not at all."""
     if os.path.ismount(directory):
-        fs_stat = os.statvfs(directory)
-        used = (fs_stat.f_blocks - fs_stat.f_bfree) * fs_stat.f_frsize
-        if fs_stat.f_blocks:
-            return Usage(used, fs_stat.f_files - fs_stat.f_ffree)
+        file_system = os.statvfs(directory)
+        if file_system.f_blocks:  # a file system without a size counts nothing
+            return Usage(
+                bytes=(file_system.f_blocks - file_system.f_bfree) * file_system.f_frsize,
+                inodes=file_system.f_files - file_system.f_ffree,
+            )
+    blocks = 0
+    inodes = 0
+    for info in _distinct_files(directory):
+        blocks += info.st_blocks
+        inodes += 1
+    return Usage(bytes=blocks * BLOCK_BYTES, inodes=inodes)
+
+
+def _distinct_files(directory: Path) -> Iterator[os.stat_result]:
+    """Yield the status of a directory, and of each inode below it on the same file system."""
     top = directory.stat()
-    blocks, inodes, seen = top.st_blocks, 1, {top.st_ino}
-    stack = [os.fspath(directory)]
-    while stack:
+    yield top
+    seen_inodes = {top.st_ino}
+    unlisted = [os.fspath(directory)]
+    while unlisted:
         try:
-            with os.scandir(stack.pop()) as entries:
+            with os.scandir(unlisted.pop()) as entries:
                 for entry in entries:
                     info = entry.stat(follow_symlinks=False)
-                    if info.st_dev != top.st_dev or info.st_ino in seen:
+                    if info.st_dev != top.st_dev or info.st_ino in seen_inodes:
                         continue
-                    if info.st_nlink > 1 or entry.is_dir(follow_symlinks=False):
-                        seen.add(info.st_ino)
-                    blocks, inodes = blocks + info.st_blocks, inodes + 1
-                    if entry.is_dir(follow_symlinks=False):
-                        stack.append(entry.path)
+                    is_directory = entry.is_dir(follow_symlinks=False)
+                    if is_directory:
+                        unlisted.append(entry.path)
+                    if is_directory or info.st_nlink > 1:
+                        seen_inodes.add(info.st_ino)
+                    yield info
         except OSError as error:
             if error.errno not in UNREADABLE:
                 raise
-    return Usage(blocks * BLOCK_BYTES, inodes)

@@ -13,26 +13,28 @@ from pybernetes.linux.users import ID_MAX, Ids, last_ids
 
 _on_host: Ids | None = None
 """Who this process was before it entered the namespace; None outside."""
-_last = Ids(ID_MAX, ID_MAX)
+_last_ids = Ids(ID_MAX, ID_MAX)
+"""The highest IDs that the namespace maps."""
 
 
 def join(holder: int) -> None:
     """Enter the user and mount namespaces of the process `holder`. Raises OSError.
 
-    The caller has one thread. Its mounts then outlive it.
+    This process must have only one thread. The holder keeps its mounts after it exits.
     """
     on_host = Ids(os.geteuid(), os.getegid())
     os.environ.setdefault("HOME", os.path.expanduser("~"))  # or it would be root's
     with open(f"/proc/{holder}/ns/user") as users, open(f"/proc/{holder}/ns/mnt") as mounts:
-        for each in (users, mounts):
-            namespaces.enter(each.fileno())
+        namespaces.enter(users.fileno())
+        namespaces.enter(mounts.fileno())
     record_entry(on_host)
 
 
 def record_entry(on_host: Ids) -> None:
     """Record that this process has become root of such a namespace."""
-    global _on_host, _last
-    _on_host, _last = on_host, last_ids()
+    global _on_host, _last_ids
+    _on_host = on_host
+    _last_ids = last_ids()
 
 
 def is_inside() -> bool:
@@ -42,7 +44,7 @@ def is_inside() -> bool:
 
 def has_subordinate_ids() -> bool:
     """Return whether this process is inside, and files can belong to other users there."""
-    return is_inside() and _last.uid > 0
+    return is_inside() and _last_ids.uid > 0
 
 
 def host_ids() -> Ids:
@@ -60,9 +62,9 @@ def as_host_user(program: str, *arguments: str) -> tuple[str, ...]:
 
 def nearest_uid(uid: int) -> int:
     """Return the UID that owns a container user's files. The last one serves all higher UIDs."""
-    return min(uid, _last.uid)
+    return min(uid, _last_ids.uid)
 
 
 def nearest_gid(gid: int) -> int:
     """Like `nearest_uid`, for a group."""
-    return min(gid, _last.gid)
+    return min(gid, _last_ids.gid)

@@ -14,6 +14,8 @@ from typing import Final
 from pybernetes.linux.users import Ids
 
 ATTRIBUTE: Final = "user.pybernetes.real-ids"
+REAL_IDS: Final = b""
+"""The value that marks a PV whose files belong to the users that wrote them."""
 ONE_OWNER: Final = b"no"
 """The value that marks a root cluster's PV whose files came from a cluster without real IDs."""
 
@@ -25,9 +27,11 @@ def has_real_ids(volume: Path) -> bool | None:
     except PermissionError:  # it belongs to a subordinate ID
         return True
     except OSError as error:
-        if error.errno not in (errno.ENODATA, errno.ENOTSUP):
-            raise
-        return False if error.errno == errno.ENODATA else None
+        if error.errno == errno.ENODATA:
+            return False
+        if error.errno == errno.ENOTSUP:
+            return None
+        raise
 
 
 def has_one_owner(volume: Path) -> bool:
@@ -40,8 +44,9 @@ def has_one_owner(volume: Path) -> bool:
 def mark_if_empty(volume: Path) -> None:
     """Mark a new volume, before a container with real IDs writes to it. Raises OSError."""
     with os.scandir(volume) as entries:
-        if next(entries, None) is None and has_real_ids(volume) is False:
-            os.setxattr(volume, ATTRIBUTE, b"")
+        is_empty = next(entries, None) is None
+    if is_empty and has_real_ids(volume) is False:
+        os.setxattr(volume, ATTRIBUTE, REAL_IDS)
 
 
 def convert(volume: Path, old: Ids, new: Ids) -> None:
@@ -49,14 +54,14 @@ def convert(volume: Path, old: Ids, new: Ids) -> None:
 
     An interrupted conversion is repeated. Symlinks are never followed.
     """
-    for _, names, files, directory in os.fwalk(volume):
-        for name in (".", *files, *names):  # `names` also has the symlinks to directories
+    for _, subdirectories, files, directory in os.fwalk(volume):
+        for name in (".", *files, *subdirectories):  # these include symlinks to directories
             with suppress(FileNotFoundError):  # a running container has removed it
                 info = os.stat(name, dir_fd=directory, follow_symlinks=False)
                 if info.st_uid == old.uid:
                     gid = new.gid if info.st_gid == old.gid else -1
                     os.chown(name, new.uid, gid, dir_fd=directory, follow_symlinks=False)
     if new.uid:
-        os.setxattr(volume, ATTRIBUTE, b"")
+        os.setxattr(volume, ATTRIBUTE, REAL_IDS)
     elif has_real_ids(volume):
         os.removexattr(volume, ATTRIBUTE)

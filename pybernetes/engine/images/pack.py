@@ -8,7 +8,7 @@ from pathlib import Path
 from tarfile import TarInfo
 from typing import Final
 
-from ..host import recorded_stream, tree_stream
+from ..host import recorded_stream, tree_reader, tree_stream
 from ..host.owner_keeping import OwnerKeeping
 from ..layer_stack import OPAQUE_MARKER
 from .layer_store import is_recorded
@@ -38,12 +38,12 @@ NS_PER_S = 10**9
 def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None]:
     """Yield the tar archive of a layer, with the owners that its containers see."""
     names = os.listdir(layer)
-    stream = tree_stream.read(layer, names)
+    stream = tree_reader.read_trees(layer, names)
     if owners.are_recorded or is_recorded(layer):
         stream = recorded_stream.as_seen(stream, names)
     encoder = _TarEncoder()
     for item in stream:
-        if isinstance(item, tree_stream.Data):
+        if isinstance(item, tree_stream.FileChunk):
             yield from encoder.add_data(item)
         else:
             yield from encoder.end_member()
@@ -52,7 +52,7 @@ def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None
     yield END_OF_ARCHIVE
 
 
-def tar_header(entry: tree_stream.Entry, path: str) -> TarInfo:
+def tar_header(entry: tree_stream.FileHeader, path: str) -> TarInfo:
     """Return the header of a file that is not a socket, without the xattrs of overlayfs."""
     header = TarInfo(path)
     header.type = TAR_TYPES[stat.S_IFMT(entry.mode)]
@@ -91,14 +91,14 @@ class _TarEncoder:
         self._position = 0
         self._first_path_by_inode: dict[int, str] = {}
 
-    def start_member(self, entry: tree_stream.Entry) -> Iterator[bytes]:
+    def start_member(self, entry: tree_stream.FileHeader) -> Iterator[bytes]:
         del self._path_names[entry.depth :]
         self._path_names.append(_decode(entry.name))
         for header in self._headers(entry, "/".join(self._path_names)):
             self._size = header.size
             yield encode_header(header)
 
-    def add_data(self, data: tree_stream.Data) -> Iterator[bytes]:
+    def add_data(self, data: tree_stream.FileChunk) -> Iterator[bytes]:
         yield from self._fill_hole(end=data.offset)
         yield data.content
         self._position += len(data.content)
@@ -115,7 +115,7 @@ class _TarEncoder:
             self._position += len(zeros)
             yield zeros
 
-    def _headers(self, entry: tree_stream.Entry, path: str) -> list[TarInfo]:
+    def _headers(self, entry: tree_stream.FileHeader, path: str) -> list[TarInfo]:
         if _is_whiteout(entry):
             return [TarInfo(marker_path(path))]
         if stat.S_ISSOCK(entry.mode):  # tar has no type for a socket
@@ -132,12 +132,12 @@ class _TarEncoder:
         return [header]
 
 
-def _is_whiteout(entry: tree_stream.Entry) -> bool:
+def _is_whiteout(entry: tree_stream.FileHeader) -> bool:
     is_whiteout_device = stat.S_ISCHR(entry.mode) and entry.device == 0
     return is_whiteout_device or _overlay_xattr(entry, "whiteout") is not None
 
 
-def _overlay_xattr(entry: tree_stream.Entry, last_word: str) -> bytes | None:
+def _overlay_xattr(entry: tree_stream.FileHeader, last_word: str) -> bytes | None:
     for raw_name, value in entry.xattrs:
         name = _decode(raw_name)
         if name.startswith(OVERLAY_XATTRS) and name.endswith(f".{last_word}"):

@@ -18,7 +18,9 @@ from pybernetes.engine.host import (
     privileges,
     recorded_stream,
     recorded_volumes,
+    tree_reader,
     tree_stream,
+    tree_writer,
     volume_owners,
 )
 from pybernetes.engine.host.owner_keeping import OwnerKeeping, detect_owner_keeping
@@ -44,11 +46,11 @@ def pack(data_dir: Path) -> None:
     size_bytes = 0
 
     def marked(
-        records: Iterable[tree_stream.Record], marks: dict[str, bytes]
-    ) -> Iterator[tree_stream.Record]:
+        records: Iterable[tree_stream.TreeItem], marks: dict[str, bytes]
+    ) -> Iterator[tree_stream.TreeItem]:
         nonlocal size_bytes
         for each in records:
-            if isinstance(each, tree_stream.Data):
+            if isinstance(each, tree_stream.FileChunk):
                 size_bytes += len(each.content)
             elif each.depth == 0 and not stat.S_ISDIR(each.mode):
                 raise OSError(f"the PV {os.fsdecode(each.name)} is not a directory")
@@ -64,7 +66,7 @@ def pack(data_dir: Path) -> None:
         part = f"volumes-{root.parent.name.removeprefix('node-')}"
         recorded = [name for name in names if recorded_volumes.marker(root / name).exists()]
         marks = {name: recorded_volumes.owners_mark(root / name) for name in recorded}
-        records = recorded_stream.as_seen(tree_stream.read(root, names, now_ns), marks)
+        records = recorded_stream.as_seen(tree_reader.read_trees(root, names, now_ns), marks)
         parts.emit_values(part, marked(records, marks))
     parts.emit_values(SIZE, [size_bytes])
 
@@ -82,11 +84,11 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
             refused.append(f"{path!r} ({error.strerror})")
 
     owners = detect_owner_keeping()
-    record: Any = tree_stream.Record
+    record: Any = tree_stream.TreeItem
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
-        tree_stream.write(root, _for_this_user(source.values(part, record), owners), note)
+        tree_writer.write_trees(root, _for_this_user(source.values(part, record), owners), note)
         for volume in root.iterdir() if owners.are_recorded else ():
             recorded_volumes.mark(volume)
         sync_file_system(root)
@@ -95,14 +97,14 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
 
 
 def _for_this_user(
-    records: Iterable[tree_stream.Record], owners: OwnerKeeping
-) -> Iterator[tree_stream.Record]:
+    records: Iterable[tree_stream.TreeItem], owners: OwnerKeeping
+) -> Iterator[tree_stream.TreeItem]:
     """Give files the nearest IDs that this process has, or records, and mark the PVs."""
     last_uid, last_gid = users.last_ids()
     may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not owners.are_recorded
     mark = None
     for each in records:
-        if isinstance(each, tree_stream.Entry):
+        if isinstance(each, tree_stream.FileHeader):
             mark = dict(each.xattrs).get(REAL_IDS[0]) if each.depth == 0 else mark
             if owners.are_recorded:  # with ONE_OWNER, root's files belong to the container's user
                 has_owner = mark == REAL_IDS[1] or bool(mark and each.uid)
@@ -114,7 +116,7 @@ def _for_this_user(
         yield each
 
 
-def _mark(volume: tree_stream.Entry, *, has_ids: bool) -> None:
+def _mark(volume: tree_stream.FileHeader, *, has_ids: bool) -> None:
     if not stat.S_ISDIR(volume.mode):
         raise ValueError(f"the PV {os.fsdecode(volume.name)!r} is not a directory")
     had_ids = REAL_IDS in volume.xattrs

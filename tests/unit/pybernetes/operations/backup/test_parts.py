@@ -13,7 +13,7 @@ import pytest
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.engine.host import tree_stream
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
-from pybernetes.engine.host.tree_stream import Data, Entry
+from pybernetes.engine.host.tree_stream import FileChunk, FileHeader
 from pybernetes.engine.images.layers import UNPACK
 from pybernetes.engine.images.pack import pack_layer
 from pybernetes.operations.backup import parts
@@ -98,10 +98,10 @@ def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) ->
 
 COPY_AS_OWNER = """
 import os, pathlib
-from pybernetes.engine.host import tree_stream
+from pybernetes.engine.host import tree_reader, tree_writer
 from pybernetes.linux import capabilities
 capabilities.keep_now(())
-tree_stream.write(pathlib.Path("b"), tree_stream.read(pathlib.Path("a"), os.listdir("a")))
+tree_writer.write_trees(pathlib.Path("b"), tree_reader.read_trees(pathlib.Path("a"), os.listdir("a")))
 """
 
 
@@ -141,8 +141,8 @@ def test_layers_survive(tmp_path: Path, seed: int) -> None:
     assert described(tmp_path / "b", holes=False) == described(tmp_path / "a", holes=False)
 
 
-def entry(depth: int, name: bytes, kind: int = stat.S_IFREG, **fields) -> Entry:
-    return Entry(depth, name, kind | 0o700, 0, 0, (0, 0), **fields)
+def entry(depth: int, name: bytes, kind: int = stat.S_IFREG, **fields) -> FileHeader:
+    return FileHeader(depth, name, kind | 0o700, 0, 0, (0, 0), **fields)
 
 
 def frame(*values: object) -> bytes:
@@ -158,7 +158,7 @@ def frame(*values: object) -> bytes:
         ([entry(1, b"up", stat.S_IFLNK, target=b"../../../.."), entry(2, b"escaped")], "no dir"),
         ([entry(1, b"up", stat.S_IFLNK, target=b"../../../../escaped"), entry(1, b"up")], "exists"),
         ([entry(0, b"other", stat.S_IFLNK, target=b"/")], "is not a directory"),
-        ([entry(1, b"file", size=1), Data(1, b"x")], "data outside a file"),
+        ([entry(1, b"file", size=1), FileChunk(1, b"x")], "data outside a file"),
         ([entry(1, b"file", size=1 << 63)], "damaged"),
         (["text"], "damaged"),
     ],
