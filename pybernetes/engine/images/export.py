@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import IO
 
 from ..core.manifests import Blob
-from .archives import DOCKER, FULL_NAME, OCI, SHORT_NAME
+from .archives import DOCKER_LIST, FULL_NAME, NAME_OR_TAG, OCI_INDEX
 from .layers import Pieces, streamed
 from .pack import pack_layer
 from .store import EMPTY_LAYER, StoredImage, UnpackingStore
@@ -37,9 +37,9 @@ async def export(
     rootfs = {"type": "layers", "diff_ids": [layer.digest for layer in layers]}
     config = await archive.add_json({**image.document, "rootfs": rootfs})
     manifest = await archive.add_json(_oci_manifest(config, layers))
-    await archive.add_json(_oci_index(manifest, names), path=OCI)
+    await archive.add_json(_oci_index(manifest, names), path=OCI_INDEX)
     await archive.add_json({"imageLayoutVersion": "1.0.0"}, path="oci-layout")
-    await archive.add_json(_docker_manifest(config, layers, names), path=DOCKER)
+    await archive.add_json(_docker_manifest(config, layers, names), path=DOCKER_LIST)
     file.write(END_OF_ARCHIVE)
 
 
@@ -93,7 +93,7 @@ def _oci_manifest(config: Blob, layers: Sequence[Blob]) -> object:
 
 def _oci_index(manifest: Blob, names: Sequence[str]) -> object:
     unnamed = _descriptor(manifest, MANIFEST_TYPE)
-    named = [{**unnamed, "annotations": {FULL_NAME: name, SHORT_NAME: name}} for name in names]
+    named = [{**unnamed, "annotations": {FULL_NAME: name, NAME_OR_TAG: name}} for name in names]
     return {"schemaVersion": SCHEMA_VERSION, "manifests": named or [unnamed]}
 
 
