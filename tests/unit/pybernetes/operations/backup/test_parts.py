@@ -101,7 +101,8 @@ import os, pathlib
 from pybernetes.engine.host import tree_reader, tree_writer
 from pybernetes.linux import capabilities
 capabilities.keep_now(())
-tree_writer.write_trees(pathlib.Path("b"), tree_reader.read_trees(pathlib.Path("a"), os.listdir("a")))
+items = tree_reader.read_trees(pathlib.Path("a"), os.listdir("a"))
+tree_writer.write_trees(pathlib.Path("b"), items)
 """
 
 
