@@ -244,7 +244,10 @@ def _create(arguments: Arguments) -> None:
             _remove(directory)
         hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
         raise ClusterError(f"failed to create cluster: {error}{hint}") from error
+    notes = [str(restriction) for restriction in startup.file_system_restrictions(spec)]
     if spec.has_rootless_network and (note := startup.rootless_note(spec)):
+        notes.append(note)
+    for note in notes:
         _log(arguments, f"WARNING: {pasting.with_program(hints.for_cluster(note, spec.data_dir))}")
     flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""
     _log(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
@@ -312,7 +315,10 @@ def _export_kubeconfig(arguments: Arguments) -> None:
 def _load_images(arguments: Arguments) -> None:
     from pybernetes.operations.images import load_image
 
+    from .load import warn_of_image_store
+
     spec = _existing(arguments)
+    warn_of_image_store(spec)
     for image in arguments.sources:
         for name in load_image(spec, image, "", may_be_file=False):
             _log(arguments, f"Loaded {name}")
@@ -321,7 +327,10 @@ def _load_images(arguments: Arguments) -> None:
 def _load_archives(arguments: Arguments) -> None:
     from pybernetes.operations.images import load_image
 
+    from .load import warn_of_image_store
+
     spec = _existing(arguments)
+    warn_of_image_store(spec)
     for source in arguments.sources:
         with open(source, "rb") as file, tempfile.NamedTemporaryFile() as copy:
             if is_pipe := not Path(source).is_file():  # docker save | kind load ... /dev/stdin

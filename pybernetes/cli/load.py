@@ -1,7 +1,11 @@
 """The command `pybernetes load`."""
 
 import argparse
+import sys
 
+from pybernetes.cluster import hints
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.linux import IS_LINUX
 from pybernetes.operations import activity
 
 from .arguments import Commands, existing
@@ -23,8 +27,21 @@ def _load(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.images import load_image
 
     spec = existing(arguments)
+    warn_of_image_store(spec)
     for source in arguments.sources:
         activity.doing(f"loading {source}")
         for name in load_image(spec, source, arguments.tag):
             print(f"Loaded {name}")
     return 0
+
+
+def warn_of_image_store(spec: ClusterSpec) -> None:
+    """Print a warning if the cluster's image store cannot keep the owners of files."""
+    if not IS_LINUX:
+        return
+    from pybernetes.cluster import file_systems
+    from pybernetes.operations.doctor import pasting
+
+    for problem in file_systems.store_problems(spec):
+        warning = hints.for_cluster(f"Warning: {problem.restriction}", spec.data_dir)
+        print(pasting.with_program(warning), file=sys.stderr)

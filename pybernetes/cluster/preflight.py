@@ -122,7 +122,10 @@ def _directory(spec: ClusterSpec) -> list[str]:
         probe.touch()
         probe.unlink()
     except OSError as error:
-        return [f"--data-dir: cannot write to {spec.data_dir}: {error.strerror}"]
+        problem = f"--data-dir: cannot write to {spec.data_dir}: {error.strerror}"
+        if spec.privileged and error.errno == errno.EACCES:
+            problem += "; if it is on NFS, which may squash root, choose a local directory"
+        return [problem]
     return []
 
 

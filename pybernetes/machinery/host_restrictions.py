@@ -72,6 +72,10 @@ NAMESPACES: Final = (
 LIFTABLE: Final = (APPARMOR.cause, USER_NAMESPACES_OFF.cause, NAMESPACE_LIMIT.cause)
 """The causes whose fix is a command, after which the same cluster only needs a restart."""
 
+# File systems.
+NOEXEC_MOUNT: Final = "mounted with noexec"
+"""Also ends the start error of a container whose program is on such a file system."""
+
 # Kernel modules.
 NO_BRIDGE_FILTER: Final = Restriction(
     "the host has not loaded the kernel module br_netfilter", "sudo modprobe br_netfilter"

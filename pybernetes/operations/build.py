@@ -7,13 +7,12 @@ import asyncio
 import glob
 import os
 import signal
-import stat
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 
-from pybernetes.cluster import data_dirs
+from pybernetes.cluster import data_dirs, file_systems, hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.builder.bases import ImageSources
 from pybernetes.engine.builder.builder import build
@@ -28,7 +27,6 @@ from pybernetes.engine.images.export import export
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.engine.images.store import StoredImage, UnpackingStore
 from pybernetes.engine.spec import Mode
-from pybernetes.linux import ownership_records
 from pybernetes.primitives.dataclass import dataclass
 
 from . import images
@@ -124,13 +122,16 @@ def _prepare_builder(
     spec: ClusterSpec | None, report: Callable[[str], None], *, always_pull: bool
 ) -> Iterator[_Builder]:
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
+        if spec.privileged and os.geteuid() == 0:  # with root_squash, root's files are nobody's
+            _report_problems(file_systems.cluster_problems(spec), spec, report)
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
     # If the caller has left SIGCHLD ignored, the kernel would discard the children's exit codes.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     # Directories are chosen first, while this process still has the user's own IDs.
     cache_directory = _lasting_cache_directory(spec)
     sources = open_image_sources(spec, always_pull=always_pull)
-    isolation = enter_isolation(spec if sources.cluster else None)
+    cluster = spec if sources.cluster else None
+    isolation = enter_isolation(cluster)
     with ExitStack() as cleanup:
         if sources.cluster:
             layers = sources.cluster.layers  # so the nodes get the image without a copy
@@ -138,6 +139,9 @@ def _prepare_builder(
             layers = LayerStore(cache_directory)
         else:
             layers = LayerStore(cleanup.enter_context(temporary()))
+        is_traced = isolation.mode.is_traced
+        problems = file_systems.build_problems(layers.path, cluster, is_traced=is_traced)
+        _report_problems(problems, cluster, report)
         store = _open_cache(layers, isolation.owners)
         yield _Builder(sources=sources, store=store, mode=isolation.mode, progress=Progress(report))
 
@@ -155,8 +159,6 @@ def _open_cache(layers: LayerStore, owners: OwnerKeeping) -> UnpackingStore:
     """Open the build cache and trim it; return the store that adds to it."""
     cache = BuildCache(layers)
     cache.open()
-    if owners.are_recorded:
-        _require_records(cache)
     # Before the build, since a killed build or an old cache may have filled the disk.
     layers.flush()  # the layers of a failed build can expire only after a flush
     cache.base_images.tidy()
@@ -164,13 +166,17 @@ def _open_cache(layers: LayerStore, owners: OwnerKeeping) -> UnpackingStore:
     return UnpackingStore(cache.path, owners, borrowed_layers=layers)
 
 
-def _require_records(cache: BuildCache) -> None:
-    trial_record = ownership_records.Ownership(uid=0, gid=0, mode=stat.S_IFDIR | stat.S_IRWXU)
-    if not ownership_records.write(cache.steps_directory, trial_record):
-        raise ClusterError(
-            f"the file system of {cache.layers.path} cannot record owners, because it has no"
-            f" extended attributes; choose another directory with {location.VARIABLE}"
-        )
+def _report_problems(
+    problems: Sequence[file_systems.Problem],
+    cluster: ClusterSpec | None,
+    report: Callable[[str], None],
+) -> None:
+    """Warn of what will fail on a file system. Raises ClusterError if no build can succeed."""
+    for problem in problems:
+        if problem.is_fatal:
+            raise ClusterError(str(problem.restriction))
+        warning = f"Warning: {problem.restriction}"
+        report(hints.for_cluster(warning, cluster.data_dir if cluster else None))
 
 
 @contextmanager

@@ -152,6 +152,7 @@ REQUIREMENTS = {
     "prometheus": Requirement("prometheus"),
     "promtool": Requirement("prometheus"),
     "runsc": Requirement("runsc", implies=("root", "setpriv")),
+    "bindfs": Requirement("bindfs", implies=("root",)),
     "setfacl": Requirement("acl"),
     "setpriv": Requirement("util-linux"),
     "setsid": Requirement("util-linux"),

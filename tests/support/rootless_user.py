@@ -20,6 +20,13 @@ NOBODY = 65534
 FIRST_ID, ID_COUNT = 700_000, 65_536
 NETWORKS = range(12, 30, 2)
 WITH_RANGES = 'for f in subuid subgid; do mount --bind "$0" /etc/$f || exit; done; exec "$@"'
+NO_USER_NAMESPACES = (
+    *("unshare", "--user", "--map-current-user", "--keep-caps", "sh", "-ec"),
+    "echo 0 >/proc/sys/user/max_user_namespaces;"
+    ' exec setpriv --inh-caps=-all --ambient-caps=-all "$@"',
+    "sh",
+)
+"""Keeps the user's ID, so that commands outside of it reach the same cluster."""
 
 
 def create(data_dir: Path, number: int) -> None:

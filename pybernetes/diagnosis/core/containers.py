@@ -220,6 +220,8 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
     step = changes.step(inquiry, pod, _start_advice(run, reason, message))
     if _NO_IMAGES.search(message):
         step = steps.on_host("Run pods on their images", host_restrictions.USE_FULL)
+    elif message.endswith(host_restrictions.NOEXEC_MOUNT):
+        step = steps.on_host("Check the data directory on the node's host", "pybernetes doctor")
     return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
 
 

@@ -43,25 +43,34 @@ def configured() -> Path | None:
             return None
         data = os.path.join(home, ".local", "share")
     directory = Path(os.path.realpath(f"{data}/pybernetes/images"))
-    parent = _nearest(directory)  # under `sudo -E` it belongs to another user
+    parent = nearest_existing(directory)  # under `sudo -E` it belongs to another user
     is_own = parent.is_dir() and parent.stat().st_uid == os.geteuid()
     return directory if is_own and os.access(parent, os.W_OK) else None
+
+
+def chosen(own: Path) -> Path | None:
+    """Return where the cluster with the directory `own` keeps its layers, if it has decided."""
+    with suppress(FileNotFoundError):
+        shared = Path(os.fsdecode((own / "shared").read_bytes()))
+        if shared.is_absolute():
+            return shared
+    return own if (own / "layers").exists() else None
 
 
 def for_new_cluster(own: Path) -> Path | None:
     """Return where a cluster shares its layers; None if it keeps them in its directory `own`."""
     if (directory := configured()) is None or os.environ.get(VARIABLE):
         return directory
-    kind = _file_system(parent := _nearest(directory))
-    if parent.stat().st_dev == own.stat().st_dev:
-        return directory if kind in (*LOCAL, OVERLAY) else None
+    kind = _file_system(parent := nearest_existing(directory))
+    if parent.stat().st_dev == nearest_existing(own).stat().st_dev:
+        return directory if is_local(parent) else None
     return directory if kind in LOCAL and shutil.disk_usage(parent).free >= FREE_BYTES_MIN else None
 
 
 def for_builds() -> Path | None:
     """Return where builds keep their layers, unless their cluster has a store."""
     directory = configured()
-    return directory and for_new_cluster(_nearest(directory))
+    return directory and for_new_cluster(directory)
 
 
 def _home() -> str:
@@ -70,8 +79,14 @@ def _home() -> str:
     return ""
 
 
-def _nearest(path: Path) -> Path:
+def nearest_existing(path: Path) -> Path:
+    """Return the path if it exists, and otherwise its nearest parent that does."""
     return next(each for each in (path, *path.parents) if os.path.exists(each))
+
+
+def is_local(path: Path) -> bool:
+    """Return whether a path is on one of the usual file systems that no other machine serves."""
+    return _file_system(path) in (*LOCAL, OVERLAY)
 
 
 def _file_system(path: Path) -> int:

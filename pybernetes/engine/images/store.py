@@ -107,10 +107,10 @@ class Store:
     def _chosen(self) -> LayerStore | None:
         if self._is_cache:
             return self.layers
-        with suppress(FileNotFoundError):
-            if (shared := Path(os.fsdecode((self.path / "shared").read_bytes()))).is_absolute():
-                return LayerStore(shared)
-        return LayerStore(self.path, is_shared=False) if (self.path / "layers").exists() else None
+        directory = location.chosen(self.path)
+        if directory is None:
+            return None
+        return LayerStore(directory, is_shared=directory != self.path)
 
     # --- images -------------------------------------------------------------------------------
 

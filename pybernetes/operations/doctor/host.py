@@ -7,8 +7,15 @@ from contextlib import ExitStack, suppress
 from typing import Final
 
 from pybernetes import own_process
-from pybernetes.cluster import host_isolation, host_network, preflight, rootless
-from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster import (
+    data_dirs,
+    file_systems,
+    host_isolation,
+    host_network,
+    preflight,
+    rootless,
+)
+from pybernetes.cluster.spec import ISOLATED, ClusterError, ClusterSpec
 from pybernetes.linux import apparmor
 from pybernetes.linux.libc import libc
 from pybernetes.machinery.host_restrictions import (
@@ -51,6 +58,7 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     if not is_confined:
         yield _policies(will_load=is_bridged and not is_up)
     yield from _routes(spec, is_privileged=is_privileged)
+    yield from _file_systems(spec)
     yield file_limit()
     yield check("inotify", _inotify_restriction(), "instances and watches are free", WARNING)
 
@@ -108,6 +116,29 @@ def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
         fix = "disconnect a VPN, or give `up` two unused /16 ranges: --pod-cidr and --service-cidr"
         return [Check("routes", ERROR, str(error), fix)]
     return [Check("routes", OK, f"a new cluster gets {pods} and {services}")]
+
+
+def _file_systems(spec: ClusterSpec | None) -> list[Check]:
+    try:
+        problems = file_systems.cluster_problems(spec or _new_full_cluster())
+    except (ClusterError, OSError) as error:  # no home directory, or another user's cluster
+        return [Check("filesystem", WARNING, f"not checked: {error}")]
+    if not problems:
+        return [Check("filesystem", OK, "the data directory and the image store are suitable")]
+    return [
+        Check("filesystem", ERROR if problem.is_fatal else WARNING, *problem.restriction)
+        for problem in problems
+    ]
+
+
+def _new_full_cluster() -> ClusterSpec:
+    """Return the cluster that `up --full` would create."""
+    return ClusterSpec(
+        data_dirs.home(),
+        privileged=preflight.is_privileged(),
+        rootless_network=ISOLATED,
+        images="always",
+    )
 
 
 def file_limit() -> Check:

@@ -27,7 +27,17 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
 
         if (ids := user_id_restriction(spec)) and not namespace_restriction():
             restrictions.append(ids)
+    restrictions += file_system_restrictions(spec)
     yield from (f"Warning: {each}" for each in restrictions)
+
+
+def file_system_restrictions(spec: ClusterSpec) -> list[Restriction]:
+    """Return what fails on the file systems of a cluster's data directory and image store."""
+    if spec.runtime == "fake":  # also the only runtime without Linux
+        return []
+    from pybernetes.cluster import file_systems
+
+    return [problem.restriction for problem in file_systems.cluster_problems(spec)]
 
 
 def rootless_note(spec: ClusterSpec) -> str:

@@ -8,18 +8,11 @@ import pytest
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from tests.support.image_layers import archive, busybox
 from tests.support.local_cluster import PYBERNETES, run
-from tests.support.rootless_user import rootless_user
+from tests.support.rootless_user import NO_USER_NAMESPACES, rootless_user
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("root", "busybox")]
 
 WAIT_S = 120
-NO_USER_NAMESPACES = (
-    *("unshare", "--user", "--map-current-user", "--keep-caps", "sh", "-ec"),
-    "echo 0 >/proc/sys/user/max_user_namespaces;"
-    ' exec setpriv --inh-caps=-all --ambient-caps=-all "$@"',
-    "sh",
-)
-"""Keeps the user's ID, so that commands outside of it reach the same cluster."""
 SCRIPTS = {
     "refused": "kill -0 -1",
     "init": "echo fatal: can only run as pid 1",

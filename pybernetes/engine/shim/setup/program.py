@@ -43,8 +43,12 @@ def execute(path: str, argv: Sequence[str], env: Mapping[str, str]) -> NoReturn:
 
 def _require_executable(path: str) -> None:
     is_file = stat.S_ISREG(os.stat(_encode(path)).st_mode)
-    if not (is_file and os.access(_encode(path), os.X_OK, effective_ids=True)):
-        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
+    if is_file and os.access(_encode(path), os.X_OK, effective_ids=True):
+        return
+    cause = os.strerror(errno.EACCES)
+    if is_file and os.statvfs(_encode(path)).f_flag & os.ST_NOEXEC:
+        cause += ": its file system is mounted with noexec"  # `why` recognises these words
+    raise PermissionError(errno.EACCES, cause)
 
 
 def _encode(text: str) -> bytes:

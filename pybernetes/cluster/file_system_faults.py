@@ -1,0 +1,78 @@
+"""Finds out what a directory's file system denies to containers. No trial leaves a file behind."""
+
+import errno
+import os
+import stat
+from enum import Enum, auto
+from functools import partial
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import Final
+
+from pybernetes.engine.host import privileges
+from pybernetes.engine.images import location
+from pybernetes.linux import namespaces, ownership_records, users
+
+TRIAL_PREFIX: Final = ".pybernetes-trial-"
+OTHER_ID: Final = 1
+"""A user and group that every namespace with more than one ID has."""
+CHOWN_REFUSALS: Final = (errno.EPERM, errno.EACCES, errno.EINVAL, errno.ENOTSUP, errno.ENOSYS)
+"""NFS 4 returns EINVAL for an ID that its server cannot map."""
+
+
+class Fault(Enum):
+    """What a file system denies. Whether that matters depends on how containers run."""
+
+    NOEXEC = auto()
+    NO_CHOWN = auto()
+    """An NFS server ignores the capabilities of a user namespace, and may squash the real root."""
+    NO_RECORDS = auto()
+    """It lacks the extended attributes in which the tracer records owners."""
+
+
+def find_faults(directory: Path) -> list[Fault]:
+    """Return the faults of a directory, which need not exist yet."""
+    existing = location.nearest_existing(directory)
+    faults = []
+    if os.statvfs(existing).f_flag & os.ST_NOEXEC:
+        faults.append(Fault.NOEXEC)
+    # The trial starts three processes, which `up` is spared on an ordinary disk.
+    if not location.is_local(existing) and _refuses_chown(existing):
+        faults.append(Fault.NO_CHOWN)
+    if _refuses_records(existing):
+        faults.append(Fault.NO_RECORDS)
+    return faults
+
+
+def _refuses_chown(directory: Path) -> bool:
+    return namespaces.succeeds(partial(_prove_chown_refusal, directory))
+
+
+def _prove_chown_refusal(directory: Path) -> None:
+    """Become root, and try a chown. Raises OSError if it works, or if it cannot be tried."""
+    if not privileges.is_root():
+        users.enter_own()
+    if min(users.last_ids()) < OTHER_ID:
+        raise OSError("there is no other user to give a file to")
+    if _can_give_file_away(directory):
+        raise OSError("chown works")
+
+
+def _can_give_file_away(directory: Path) -> bool:
+    try:
+        with NamedTemporaryFile(dir=directory, prefix=TRIAL_PREFIX) as file:
+            os.chown(file.name, OTHER_ID, OTHER_ID)
+            return os.stat(file.name).st_uid == OTHER_ID  # a VM's shared folder may only pretend
+    except OSError as error:
+        if error.errno not in CHOWN_REFUSALS:
+            raise
+        return False
+
+
+def _refuses_records(directory: Path) -> bool:
+    record = ownership_records.Ownership(uid=OTHER_ID, gid=OTHER_ID, mode=stat.S_IFREG)
+    try:
+        with NamedTemporaryFile(dir=directory, prefix=TRIAL_PREFIX) as file:
+            return not ownership_records.write(file.name, record)
+    except OSError:
+        return False  # a full or read-only directory is reported by the command that writes to it
