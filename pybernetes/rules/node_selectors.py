@@ -1,11 +1,13 @@
 """Node selectors: matches the terms of a node affinity against nodes.
 
+A PodSpec and a NodeAffinity are typed views of `pybernetes.api`, which this layer may not import.
+
 Source: Kubernetes component-helpers/scheduling/corev1/nodeaffinity.
 """
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Protocol
+from typing import Any, Protocol
 
 _INTEGER = re.compile(r"[0-9]{1,19}")
 """An integer that is a valid label value; `int` also accepts signs and underscores."""
@@ -29,6 +31,25 @@ class Term(Protocol):
     def match_expressions(self) -> Sequence[Requirement]: ...
     @property
     def match_fields(self) -> Sequence[Requirement]: ...
+
+
+def pod_selects(pod_spec: Any, name: str, labels: Mapping[str, str]) -> bool:
+    """Whether a pod's nodeSelector and required node affinity match a node.
+
+    Source: RequiredNodeAffinity.Match.
+    """
+    if not pod_spec.node_selector.items() <= labels.items():
+        return False
+    node_affinity = pod_spec.affinity and pod_spec.affinity.node_affinity
+    return node_affinity is None or affinity_selects(node_affinity, name, labels)
+
+
+def affinity_selects(node_affinity: Any, name: str, labels: Mapping[str, str]) -> bool:
+    """Whether the required part of a node affinity, if it has one, matches a node."""
+    required = node_affinity.required_during_scheduling_ignored_during_execution
+    if required is None:
+        return True
+    return any(matches(term, name, labels) for term in required.node_selector_terms)
 
 
 def matches(term: Term, name: str, labels: Mapping[str, str]) -> bool:

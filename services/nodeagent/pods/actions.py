@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.node_selectors import pod_selects
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
@@ -20,7 +21,7 @@ from ..config import Config
 from ..core.images.pull_secrets import logins_of
 from ..core.node.features import as_supported
 from ..core.pods import environment as env
-from ..core.pods.admission import needs_affinity_check, selects
+from ..core.pods.admission import needs_affinity_check
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import identity_of, is_strict
 from ..core.pods.observed import UNKNOWN_CODE, Observed
@@ -153,7 +154,7 @@ class PodActions:
         """Raise Rejected if a pod that has bypassed the scheduler selects other nodes."""
         if needs_affinity_check(pod):
             node = (await self.references.node(self.config.node_name)).metadata
-            if not selects(pod, node):
+            if not pod_selects(pod.spec, node.name, node.labels):
                 text = "node(s) didn't match Pod's node affinity/selector"
                 raise Rejected(f"Predicate NodeAffinity failed: {text}", "NodeAffinity")
 

@@ -47,20 +47,15 @@ class NodeRequirements:
     """A DaemonSet's node requirements: nodeName, nodeSelector, node affinity and tolerations."""
 
     def __init__(self, owner: DaemonSet) -> None:
-        spec = owner.spec.template.spec
-        self._node_name = spec.node_name
-        self._labels = spec.node_selector.items()
-        self._required = _required(spec)
-        self._tolerations = tolerations(spec)
+        self._spec = owner.spec.template.spec
+        self._tolerations = tolerations(self._spec)
 
     def of(self, node: Node) -> Fit:
         """Return whether the node should, may or must not run a pod."""
-        name, labels = node.metadata.name, node.metadata.labels
-        if self._node_name not in ("", name) or not self._labels <= labels.items():
+        name = node.metadata.name
+        if self._spec.node_name not in ("", name):
             return Fit.EXCLUDED
-        if self._required is not None and not any(
-            node_selectors.matches(term, name, labels) for term in self._required
-        ):
+        if not node_selectors.pod_selects(self._spec, name, node.metadata.labels):
             return Fit.EXCLUDED
         if not node.spec.taints:
             return Fit.ELIGIBLE

@@ -10,12 +10,10 @@ from datetime import datetime
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod, PodStatus, Taint
-from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery import well_known
 from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import declared_features, host_ports
-from pybernetes.rules.node_selectors import matches
 from pybernetes.rules.pod_resources import PODS, is_sidecar, plus, requested
 from pybernetes.rules.taints import tolerates
 
@@ -147,16 +145,6 @@ def needs_affinity_check(pod: Pod) -> bool:
     affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
     was_checked = is_static(pod) or any(x.type == "PodScheduled" for x in pod.status.conditions)
     return bool(pod.spec.node_selector or affinity) and not was_checked
-
-
-def selects(pod: Pod, node: ObjectMeta) -> bool:
-    """Return whether a pod's nodeSelector and its required node affinity match a node."""
-    affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
-    required = affinity and affinity.required_during_scheduling_ignored_during_execution
-    return pod.spec.node_selector.items() <= node.labels.items() and (
-        not required
-        or any(matches(x, node.name, node.labels) for x in required.node_selector_terms)
-    )
 
 
 def is_admitted(pod: Pod) -> bool:

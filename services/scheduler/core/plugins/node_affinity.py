@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from pybernetes.api.core_v1 import NodeAffinity as NodeAffinitySpec
 from pybernetes.api.core_v1 import Pod
+from pybernetes.rules.node_selectors import affinity_selects, pod_selects
 
 from ..framework import Change, NodeInfo, PodInfo, Profile, Rejection, scaled
 from ..selectors import matches
@@ -37,9 +38,9 @@ class NodeAffinity:
         return None if names is None or names else _CONFLICT
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        if self.added is not None and not _matches_required(self.added, node):
+        if self.added is not None and not affinity_selects(self.added, node.name, node.labels):
             return ENFORCED_AFFINITY_MISMATCH
-        if _matches_pod(pod.pod, node):
+        if pod_selects(pod.pod.spec, node.name, node.labels):
             return None
         return AFFINITY_MISMATCH
 
@@ -55,21 +56,6 @@ class NodeAffinity:
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scaled(scores)
-
-
-def _matches_pod(pod: Pod, node: NodeInfo) -> bool:
-    labels = node.labels
-    if any(labels.get(key) != value for key, value in pod.spec.node_selector.items()):
-        return False
-    affinity = affinity_of(pod)
-    return affinity is None or _matches_required(affinity, node)
-
-
-def _matches_required(affinity: NodeAffinitySpec, node: NodeInfo) -> bool:
-    required = affinity.required_during_scheduling_ignored_during_execution
-    if not required:
-        return True
-    return any(matches(term, node) for term in required.node_selector_terms)
 
 
 def affinity_of(pod: Pod) -> NodeAffinitySpec | None:
