@@ -226,12 +226,10 @@ class PodActions:
             raise env.ConfigError(f"unable to find target container {target}")
         files = await in_thread(env_files.read, self.pod_dir(pod), container)
         references = replace(references, files=files)
-        try:
-            variables = env.environment(pod, container, references, self.config.node_ip, ip)
-        except env.ConfigError:  # as in the kubelet, the error of a volume comes first
-            await self.volumes.bind(pod, Container(name=container.name), {}, references, ip)
-            raise
-        bound = await self.volumes.bind(pod, container, variables, references, ip)
+        # As in the kubelet, the error of a volume comes before that of a variable.
+        ready_volumes = await self.volumes.set_up(pod, references, ip)
+        variables = env.environment(pod, container, references, self.config.node_ip, ip)
+        bound = await self.volumes.bind(pod, container, variables, ready_volumes)
         termination_mounts = termination.mount(
             self.pod_dir(pod), container, attempt, bound.mounts, self.runtime.owners
         )

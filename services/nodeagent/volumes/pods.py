@@ -33,6 +33,17 @@ from .metrics import VolumeMetrics
 from .node_paths import NodePaths
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReadyVolumes:
+    """A pod's volumes, once they are set up on the node."""
+
+    declared: Sequence[Content]
+    resolved: Sequence[Content]
+    """The same volumes, with the node's paths translated to the host's."""
+    paths: Mapping[str, Path]
+    """Where each volume is on the host, by its name."""
+
+
 @dataclass(frozen=True, slots=True)
 class ContainerVolumes:
     """The mounts and block devices of one container."""
@@ -76,15 +87,8 @@ class PodVolumes:
         """Return a CSI driver of this node; None if it is not registered."""
         return self.drivers.find(name)
 
-    async def bind(
-        self,
-        pod: Pod,
-        container: Container,
-        variables: Mapping[str, str],
-        references: References,
-        ip: str,
-    ) -> ContainerVolumes:
-        """Set up a pod's volumes and return a container's mounts. Raises ConfigError."""
+    async def set_up(self, pod: Pod, references: References, ip: str) -> ReadyVolumes:
+        """Create, write and mount a pod's volumes on the node. Raises ConfigError."""
         uid = pod.metadata.uid
         declared = self._contents(pod, references, ip, is_mounted=uid in self._written)
         resolved = declared = [await self._located(pod, each, references) for each in declared]
@@ -99,7 +103,13 @@ class PodVolumes:
                 with self.metrics.mounting(uid, volume.name):
                     volume_paths[volume.name] = await self._image(pod, volume, references)
         self.metrics.in_use(uid)
-        container_mounts = mounts(container, variables, resolved)
+        return ReadyVolumes(declared=declared, resolved=resolved, paths=volume_paths)
+
+    async def bind(
+        self, pod: Pod, container: Container, variables: Mapping[str, str], volumes: ReadyVolumes
+    ) -> ContainerVolumes:
+        """Return a container's mounts of its pod's volumes. Raises ConfigError."""
+        container_mounts = mounts(container, variables, volumes.resolved)
         if self._config.runtime == "fake":
             return ContainerVolumes()
         root, warnings = self._root(pod), list[str]()
@@ -108,16 +118,18 @@ class PodVolumes:
             root,
             container.name,
             container_mounts,
-            volume_paths,
+            volumes.paths,
             warnings.append,
-            resolved,
+            volumes.resolved,
             owners=self._runtime.owners,
         )
         for text in warnings:
             self._recorder.event(pod, "Warning", "NoMountPropagation", text)
         if self._node_paths.is_used:
-            bound = await in_thread(self._node_paths.add_nested, bound, container_mounts, declared)
-        return ContainerVolumes(bound, devices(container, volume_paths))
+            bound = await in_thread(
+                self._node_paths.add_nested, bound, container_mounts, volumes.declared
+            )
+        return ContainerVolumes(bound, devices(container, volumes.paths))
 
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""

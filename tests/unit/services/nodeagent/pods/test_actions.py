@@ -60,7 +60,8 @@ async def volumes_of(tmp_path):
 
 
 async def bind(volumes, pod, references):
-    bound = await volumes.bind(pod, pod.spec.containers[0], {}, references, "")
+    ready = await volumes.set_up(pod, references, "")
+    bound = await volumes.bind(pod, pod.spec.containers[0], {}, ready)
     return [each.source for each in bound.mounts]
 
 

@@ -62,7 +62,8 @@ def totals(volumes: PodVolumes, *pods: Pod) -> tuple[float, ...]:
 
 
 async def bind(volumes: PodVolumes, pod: Pod, references: References = PRESENT) -> None:
-    await volumes.bind(pod, pod.spec.containers[0], {}, references, "")
+    ready = await volumes.set_up(pod, references, "")
+    await volumes.bind(pod, pod.spec.containers[0], {}, ready)
 
 
 async def test_volume_mount_is_counted_once_across_container_restarts(new_agent: NewAgent) -> None:

@@ -68,7 +68,8 @@ class Bench:
         return csi_nodes[0].spec.drivers if csi_nodes else ()
 
     async def bind(self, pod: Pod, references: References) -> Path:
-        bound = await self.volumes.bind(pod, pod.spec.containers[0], {}, references, "")
+        ready = await self.volumes.set_up(pod, references, "")
+        bound = await self.volumes.bind(pod, pod.spec.containers[0], {}, ready)
         return Path(bound.mounts[0].source)
 
 
