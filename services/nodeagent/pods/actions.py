@@ -187,13 +187,16 @@ class PodActions:
         self, pod: Pod, step: StartContainer, references: env.References, ip: str
     ) -> None:
         container = _container(self.supported(pod), step.name)
-        emitted: set[str] = set()
+        is_creation_reported = False  # a runtime may report it, with more detail
 
         def emit(reason: str, message: str) -> None:
-            if reason not in emitted or reason != "Created":
-                type_ = "Normal" if reason in ("Pulling", "Pulled", "Created") else "Warning"
-                self.event(pod, container.name, type_, reason, message)
-            emitted.add(reason)
+            nonlocal is_creation_reported
+            if reason == "Created":
+                if is_creation_reported:
+                    return
+                is_creation_reported = True
+            type_ = "Normal" if reason in ("Pulling", "Pulled", "Created") else "Warning"
+            self.event(pod, container.name, type_, reason, message)
 
         try:
             async with self.prober.freezer.changing(pod.metadata.uid):  # as by `fsGroup`
