@@ -54,10 +54,13 @@ class Container:
     def running(self) -> Started | None:
         """Return the record of the start if the shim, and therefore the container, is alive."""
         state = self.started()
-        if state is None or (self.path / EXIT_FILE).exists():
-            return None
-        is_alive = state.boot in ("", boot_id()) and start_time(state.shim) == state.shim_started
-        return state if is_alive else None
+        return state if state and self.is_alive(state) else None
+
+    def is_alive(self, state: Started) -> bool:
+        """Return whether the container with this record of its start is still running."""
+        if (self.path / EXIT_FILE).exists():
+            return False
+        return state.boot in ("", boot_id()) and start_time(state.shim) == state.shim_started
 
     def record_start_error(self, message: str) -> None:
         """Record the container as exited, because its program could not be started."""

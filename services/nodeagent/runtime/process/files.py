@@ -184,8 +184,12 @@ def _is_of_this_boot(record: Mapping[str, Any]) -> bool:
 
 def _observed(run: Container) -> ContainerRun | None:
     """Return the observed run; None if it never started or is being removed."""
-    labels, running = run.spec().labels, run.running()
-    if (state := running or run.started()) is None or not (run.path / "spec.json").exists():
+    labels = run.spec().labels
+    state = run.started()
+    if state is None:
+        return None
+    is_running = run.is_alive(state)
+    if not (run.path / "spec.json").exists():
         return None
     uid, _, name, attempt = run.path.parts[-4:]
     image = labels.get("image", "")
@@ -196,12 +200,12 @@ def _observed(run: Container) -> ContainerRun | None:
         image=labels.get("image_name", image),
         spec_image=image,
         image_id=labels.get("image_id", image),
-        phase=Phase.RUNNING if running else Phase.EXITED,
+        phase=Phase.RUNNING if is_running else Phase.EXITED,
         started_at=datetime.fromisoformat(state.started_at),
         limits=Limits(**labels["limits"]) if "limits" in labels else None,
-        pid=state.pid if running else 0,
+        pid=state.pid if is_running else 0,
     )
-    if running:
+    if is_running:
         return observed
     if (exited := run.exited()) is None:
         return replace(
