@@ -70,8 +70,11 @@ class Player:
         """A waiting pod gets its volume last, or a quick node would miss the other object."""
         encoded = {key: b64encode(value.encode()).decode() for key, value in DATA.items()}
         objects = [("secrets", encoded), ("configmaps", DATA)]
-        volumes = [pod["spec"].get("volumes") for pod in self.side.versions[self.name][:1]]
-        for path, data in reversed(objects) if b'"secret"' in orjson.dumps(volumes) else objects:
+        versions = self.side.versions[self.name]
+        volumes = versions[0]["spec"].get("volumes", []) if versions else []
+        if any("secret" in volume for volume in volumes):
+            objects.reverse()
+        for path, data in objects:
             self._send("POST", path, {"metadata": {"name": NAME}, "data": data})
         return []
 
