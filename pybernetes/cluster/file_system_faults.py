@@ -12,6 +12,7 @@ from typing import Final
 from pybernetes.engine.host import privileges
 from pybernetes.engine.images import location
 from pybernetes.linux import namespaces, ownership_records, users
+from pybernetes.linux.mounting import MS
 
 TRIAL_PREFIX: Final = ".pybernetes-trial-"
 OTHER_ID: Final = 1
@@ -34,7 +35,7 @@ def find_faults(directory: Path) -> list[Fault]:
     """Return the faults of a directory, which need not exist yet."""
     existing = location.nearest_existing(directory)
     faults = []
-    if os.statvfs(existing).f_flag & os.ST_NOEXEC:
+    if os.statvfs(existing).f_flag & MS.NOEXEC:
         faults.append(Fault.NOEXEC)
     # The trial starts three processes, which `up` is spared on an ordinary disk.
     if not location.is_local(existing) and _refuses_chown(existing):
