@@ -10,6 +10,7 @@ import shlex
 import signal
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from pybernetes.uninterrupted import in_thread
@@ -19,7 +20,8 @@ from ..core.logins import DockerConfig, Login
 from ..core.references import Reference
 from ..host.user_namespace import as_host_user
 
-HELPER_TIMEOUT_S, REAP_TIMEOUT_S = 30.0, 5.0
+HELPER_TIMEOUT_S = 30.0
+REAP_TIMEOUT_S = 5.0
 OUTPUT_BYTES_MAX = 1 << 20
 NO_CREDENTIALS = b"credentials not found in native keychain"
 """The output of a helper that has no login for a registry."""
@@ -29,12 +31,18 @@ class LoginError(Exception):
     """The logins cannot be read; the message gives the reason."""
 
 
+class LookupResult(NamedTuple):
+    logins: tuple[Login, ...] = ()
+    error: str = ""
+    """Why the logins could not be read; a pull then goes on without them."""
+
+
 class _Lookup:
     """A lookup whose result serves all pulls that wait for it."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
-        self.result: tuple[tuple[Login, ...], str] | None = None
+        self.result: LookupResult | None = None
 
 
 class DockerLogin:
@@ -44,23 +52,24 @@ class DockerLogin:
         self._path = path
         self._lookups: WeakValueDictionary[str, _Lookup] = WeakValueDictionary()
 
-    async def find(self, image: Reference) -> tuple[tuple[Login, ...], str]:
-        """Return the logins for an image, and the error that prevented reading them, if any."""
+    async def find(self, image: Reference) -> LookupResult:
+        """Return the logins for an image. Concurrent pulls run a credential helper only once."""
         lookup = self._lookups.setdefault(image.name, _Lookup())
         async with lookup.lock:
             if lookup.result is None:
                 try:
-                    lookup.result = await self._logins(image), ""
+                    lookup.result = LookupResult(logins=await self._read_logins(image))
                 except LoginError as error:
-                    lookup.result = (), str(error)
-                self._lookups.pop(image.name, None)
+                    lookup.result = LookupResult(error=str(error))
+                self._lookups.pop(image.name, None)  # a later pull must see a new login
             return lookup.result
 
-    async def _logins(self, image: Reference) -> tuple[Login, ...]:
+    async def _read_logins(self, image: Reference) -> tuple[Login, ...]:
         config = await in_thread(read, self._path)
-        helper, server = config.helper_for(image), logins.helper_server(image)
-        if helper and (found := await _ask_helper(helper, server)):
-            return found
+        helper = config.helper_for(image)
+        server = logins.helper_server(image)
+        if helper and (from_helper := await _ask_helper(helper, server)):
+            return from_helper
         try:
             return config.logins_for(image)
         except ValueError as error:
@@ -82,7 +91,7 @@ def read(path: Path) -> DockerConfig:
 async def _ask_helper(helper: str, server: str) -> tuple[Login, ...]:
     """Return the login that a credential helper keeps, if any. Raises LoginError."""
     try:
-        code, output = await _run(helper, server)
+        code, output = await _run_helper(helper, server)
         if code == 0:
             return logins.helper_logins(output)
         if output.strip() == NO_CREDENTIALS:
@@ -100,8 +109,8 @@ async def _ask_helper(helper: str, server: str) -> tuple[Login, ...]:
     raise LoginError(f"{helper} {problem}; try `{command}` as the node agent's user")
 
 
-async def _run(helper: str, server: str) -> tuple[int, bytes]:
-    """Return a helper's exit code and output. Raises OSError, or ValueError if that is too long."""
+async def _run_helper(helper: str, server: str) -> tuple[int, bytes]:
+    """Return a helper's exit code and output. Raises OSError, or ValueError for too much output."""
     child = await asyncio.create_subprocess_exec(
         *as_host_user(helper, "get"),  # keychains check who asks
         stdin=asyncio.subprocess.PIPE,
@@ -114,22 +123,27 @@ async def _run(helper: str, server: str) -> tuple[int, bytes]:
     code = None
     try:
         async with asyncio.timeout(HELPER_TIMEOUT_S):
-            if not child.stdin.is_closing():  # it may have exited already
+            if not child.stdin.is_closing():  # the helper may have exited already
                 child.stdin.write(server.encode())
             child.stdin.close()
-            output = bytearray()
-            while chunk := await child.stdout.read(OUTPUT_BYTES_MAX):
-                output += chunk
-                if len(output) > OUTPUT_BYTES_MAX:
-                    raise ValueError(f"it is longer than {OUTPUT_BYTES_MAX} bytes")
+            output = await _read_output(child.stdout)
             code = await child.wait()
     finally:
-        if code is None:
-            await _kill(child)
-    return code, bytes(output)
+        if code is None:  # timed out, cancelled or failed
+            await _kill_helper(child)
+    return code, output
 
 
-async def _kill(child: asyncio.subprocess.Process) -> None:
+async def _read_output(stdout: asyncio.StreamReader) -> bytes:
+    output = bytearray()
+    while chunk := await stdout.read(OUTPUT_BYTES_MAX):
+        output += chunk
+        if len(output) > OUTPUT_BYTES_MAX:
+            raise ValueError(f"it is longer than {OUTPUT_BYTES_MAX} bytes")
+    return bytes(output)
+
+
+async def _kill_helper(child: asyncio.subprocess.Process) -> None:
     """Kill a helper and the programs that it started, and read its pipe so that it closes."""
     with suppress(ProcessLookupError):
         os.killpg(child.pid, signal.SIGKILL)

@@ -23,12 +23,12 @@ PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
 
 
 def load(directory: Path, archive: Path, name: str) -> list[str]:
-    """Return the names of the loaded images. Raises ImageError."""
+    """Load an archive into the store in `directory`; return the names. Raises ImageError."""
     store = UnpackingStore(directory, detect_owner_keeping())
     store.open()
     try:
         names = asyncio.run(archives.load(store, archive, platform.machine(), name))
-    except ValueError as error:
+    except ValueError as error:  # `name` is invalid
         raise ImageError(str(error)) from error
     store.flush()  # otherwise a reboot would discard an image that cannot be pulled again
     store.tidy()
@@ -36,13 +36,14 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
 
 
 def main(directory: str, archive: str, name: str) -> None:
-    """Exit with the cause of a failure."""
+    """Print the names of the loaded images, or exit with the cause of a failure."""
     on_host = user_namespace.host_ids()
     try:
         if restriction(network=False) is None:  # otherwise this user owns every file
             users.enter_own()
             user_namespace.record_entry(on_host)
-        sys.stdout.write("\n".join(load(Path(directory), Path(archive), name)))
+        names = load(Path(directory), Path(archive), name)
+        sys.stdout.write("\n".join(names))
     except (ImageError, OSError) as error:
         sys.exit(str(error))
 

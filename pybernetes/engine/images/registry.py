@@ -4,63 +4,53 @@ Content fetched by digest is verified here or, for layers, by the unpacker. An a
 challenge is met with the given login, either directly or through the token service; neither the
 login nor its token is sent to a redirect target on another host.
 
-Source: OCI distribution specification; distribution, docs/spec/auth; containerd,
-core/remotes/docker/resolver.go.
+Source: OCI distribution specification; containerd, core/remotes/docker/resolver.go.
 """
 
 import asyncio
-import base64
 import ipaddress
 import json
-import re
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime
-from email.utils import parsedate_to_datetime
+from http import HTTPStatus
 from typing import Any, Final
 
 import aiohttp
 from yarl import URL
 
-from pybernetes.component.clock import SystemClock
 from pybernetes.component.http_proxy import proxy_middleware
 from pybernetes.component.trust import client_context
-from pybernetes.formats.go_json import fields, first_value
-from pybernetes.logs import get_logger
 
 from ..core.logins import Login
-from ..core.manifests import DOCUMENT_BYTES_MAX, MEDIA_TYPES, Blob, ImageError, digest_of
+from ..core.manifests import MEDIA_TYPES, Blob, ImageError, digest_of
 from ..core.references import HUB, Reference
+from .registry_auth import Authenticator
+from .registry_responses import (
+    NETWORK_ERRORS,
+    MethodNotAllowed,
+    RateLimited,
+    TemporaryError,
+    read_document,
+    read_error,
+)
 
 HUB_HOST = f"registry-1.{HUB}"
-CONNECT_TIMEOUT_S, READ_TIMEOUT_S = 10.0, 60.0
-TRIES, RETRY_S = 5, 0.2
-"""Retries of a failed request or a stalled download, with exponential backoff."""
+ACCEPT_MANIFESTS = ", ".join(MEDIA_TYPES)
+CONNECT_TIMEOUT_S = 10.0
+READ_TIMEOUT_S = 60.0
+TRIES = 5
+"""How often a failing request, or a download that makes no progress, is tried."""
+RETRY_S = 0.2
+"""The base of the exponential backoff between tries."""
 PAUSE_MAX_S = 10.0
 """The longest Retry-After that a request waits for; a longer one fails the pull."""
-RETRY_AFTER_MAX_S = 6 * 3600.0
-"""A longer Retry-After is cut to this, the period of Docker Hub's limit."""
 READ_BYTES = 1 << 20
-CLIENT = "pybernetes"
-PARTIAL, BAD_REQUEST, UNAUTHORIZED, FORBIDDEN, NOT_FOUND = 206, 400, 401, 403, 404
-METHOD_NOT_ALLOWED, REQUEST_TIMEOUT, TOO_MANY_REQUESTS, SERVER_ERROR = 405, 408, 429, 500
-NETWORK_ERRORS = (aiohttp.ClientError, TimeoutError, OSError)
-_BROKEN: Final = (aiohttp.ClientPayloadError, aiohttp.ServerDisconnectedError)
-_PARAMETER: Final = re.compile(r'(\w+)=(?:"((?:\\.|[^"\\])*)"|([^\s,"]+))')
-
-log = get_logger("registry")
-
-
-class ImageNotAccessible(ImageError):
-    """The image is missing or access is denied; another login may succeed."""
-
-
-class RateLimited(ImageNotAccessible):
-    """The response 429. Registries count requests by account, so another login may succeed."""
-
-    def __init__(self, message: str, retry_after_s: float) -> None:
-        super().__init__(message)
-        self.retry_after_s = retry_after_s
+RETRIED_ERRORS: Final = (
+    TemporaryError,
+    aiohttp.ClientPayloadError,
+    aiohttp.ServerDisconnectedError,
+)
+"""The network errors after which a manifest or config is requested again."""
 
 
 @asynccontextmanager
@@ -104,26 +94,28 @@ class Registry:
         self._login = login
         self._is_mirror = host != image.registry
         host = HUB_HOST if host == HUB else host
-        self._addresses = [f"{scheme}://{host}" for scheme in ("https", "http")]
-        if not is_insecure:
-            del self._addresses[1]
+        self._addresses = [f"https://{host}"]
+        """The base URLs to try in order, until one has responded."""
+        if is_insecure:
+            self._addresses.append(f"http://{host}")
+        self._authenticator = Authenticator(session, image)
         self._authorization: dict[str, str] = {}
 
     async def manifest(self, version: str) -> tuple[Any, str]:
         """Return a manifest, by tag or digest, and its digest. Raises ImageError."""
-        return await self._document(f"manifests/{version}", ", ".join(MEDIA_TYPES), version)
+        return await self._fetch_json(f"manifests/{version}", ACCEPT_MANIFESTS, version)
 
     async def digest(self, version: str) -> str:
         """Return a manifest's digest; empty if the registry does not report it."""
         try:
-            _, digest = await self._fetch("HEAD", f"manifests/{version}", ", ".join(MEDIA_TYPES))
-        except _MethodNotAllowed:
+            _, digest = await self._fetch("HEAD", f"manifests/{version}", ACCEPT_MANIFESTS)
+        except MethodNotAllowed:
             _, digest = await self.manifest(version)
         return digest
 
     async def configuration(self, blob: Blob) -> Any:
         """Return an image's configuration. Raises ImageError."""
-        document, _ = await self._document(f"blobs/{blob.digest}", "*/*", blob.digest)
+        document, _ = await self._fetch_json(f"blobs/{blob.digest}", "*/*", blob.digest)
         return document
 
     async def blob(self, blob: Blob) -> AsyncGenerator[bytes, None]:
@@ -131,37 +123,40 @@ class Registry:
 
         The caller verifies the digest. Raises ImageError.
         """
-        done = tries = 0
-        while done < blob.size:
-            before = done
+        received = 0
+        tries = 0
+        while received < blob.size:
+            start = received
+            headers = {"Range": f"bytes={start}-"} if start else {}
             try:
-                async with self._request(
-                    "GET", f"blobs/{blob.digest}", _range_header(done)
-                ) as response:
-                    skip = done if response.status != PARTIAL else 0
+                async with self._request("GET", f"blobs/{blob.digest}", headers) as response:
+                    # A server that ignores Range starts again at the first byte.
+                    position = start if response.status == HTTPStatus.PARTIAL_CONTENT else 0
                     async for chunk in response.content.iter_any():
-                        skipped = min(skip, len(chunk))
-                        skip -= skipped
-                        done += len(chunk) - skipped
-                        if done > blob.size:
+                        new_data = chunk[received - position :]
+                        position += len(chunk)
+                        received += len(new_data)
+                        if received > blob.size:
                             raise ImageError(f"{blob.digest} is longer than {blob.size} bytes")
-                        yield chunk[skipped:]
-                    if done < blob.size:
+                        yield new_data
+                    if received < blob.size:
                         raise aiohttp.ClientPayloadError("the connection was closed")
             except RateLimited as error:
                 tries += 1
-                await _wait_out(error, tries)
+                await _wait_for_rate_limit(error, tries)
             except NETWORK_ERRORS as error:
-                tries = 1 if done > before else tries + 1
+                has_progressed = received > start
+                tries = 1 if has_progressed else tries + 1
                 if tries >= TRIES:
-                    text = f"{blob.digest} was truncated after {done} of {blob.size} bytes"
+                    text = f"{blob.digest} was truncated after {received} of {blob.size} bytes"
                     raise ImageError(f"{text}: {_reason(error)}") from error
-                await asyncio.sleep(RETRY_S * 2**tries)
+                await asyncio.sleep(_backoff_s(tries))
 
-    async def _document(self, path: str, accept: str, expected: str) -> tuple[Any, str]:
+    async def _fetch_json(self, path: str, accept: str, version: str) -> tuple[Any, str]:
+        """Return a document and its digest, which must equal `version` unless that is a tag."""
         data, _ = await self._fetch("GET", path, accept)
         digest = digest_of(data)
-        if expected.startswith("sha256:") and digest != expected:
+        if version.startswith("sha256:") and digest != version:
             raise ImageError(f"{path} has the wrong digest {digest}")
         try:
             return json.loads(data.decode("utf-8-sig", "replace")), digest
@@ -176,15 +171,15 @@ class Registry:
             try:
                 async with self._request(method, path, {"Accept": accept}) as response:
                     digest = response.headers.get("Docker-Content-Digest", "")
-                    return await _body(response, path), digest
+                    return await read_document(response, path), digest
             except RateLimited as error:
-                await _wait_out(error, tries)
+                await _wait_for_rate_limit(error, tries)
             except NETWORK_ERRORS as error:
-                is_temporary = isinstance(error, (_TemporaryError, *_BROKEN))
-                # after a mirror that is out of order, the next host is tried instead
+                is_temporary = isinstance(error, RETRIED_ERRORS)
+                # A mirror that is out of order gets no second try, because another host follows.
                 if not is_temporary or tries >= TRIES or self._is_mirror:
                     raise ImageError(f"{self._image.registry}: {_reason(error)}") from error
-                await asyncio.sleep(RETRY_S * 2**tries)
+                await asyncio.sleep(_backoff_s(tries))
 
     @asynccontextmanager
     async def _request(
@@ -196,23 +191,23 @@ class Registry:
         """
         response = await self._send(method, path, headers)
         is_registry = response.url.origin() == URL(self._addresses[0]).origin()
-        if response.status == UNAUTHORIZED:
+        if response.status == HTTPStatus.UNAUTHORIZED:
             response.release()
-            authorization = await self._authorize(response, self._login if is_registry else None)
             if is_registry:
-                self._authorization = authorization
+                self._authorization = await self._authenticator.authenticate(response, self._login)
                 response = await self._send(method, path, headers)
             else:
-                url = response.url
+                anonymous = await self._authenticator.authenticate(response, login=None)
                 response = await self._session.request(
-                    method, url, headers={**headers, **authorization}
+                    method, response.url, headers=headers | anonymous
                 )
         async with response:
-            if response.status >= BAD_REQUEST:
-                error = await _error_from(response, self._image)
+            if not response.ok:
+                error = await read_error(response, self._image)
                 if is_registry or isinstance(error, RateLimited) or path.startswith("manifests/"):
                     raise error
-                raise _TemporaryError(f"{response.url.host}: {error}")  # a signed URL may expire
+                # A blob's signed URL may have expired, and the next try gets a new one.
+                raise TemporaryError(f"{response.url.host}: {error}")
             yield response
 
     async def _send(
@@ -234,69 +229,16 @@ class Registry:
                 del self._addresses[1:]
                 return response
 
-    async def _authorize(
-        self, response: aiohttp.ClientResponse, login: Login | None
-    ) -> dict[str, str]:
-        """Return the Authorization header for a challenge; empty for Basic without a login."""
-        challenges = response.headers.getall("WWW-Authenticate", [])
-        bearer = [each for each in challenges if each.lower().startswith("bearer ")]
-        if not bearer:
-            return _basic(login) if login and login.password else {}
-        challenge = parameters_of(bearer[0])
-        realm = URL(challenge.get("realm", ""))
-        if realm.scheme not in ("http", "https"):
-            raise ImageError(f"{self._image.registry} requires a token, but names no realm")
-        if login and realm.scheme == "http" and response.url.scheme == "https":
-            raise ImageError(
-                f"{self._image.registry} asks for credentials to be sent to {realm} without TLS"
-            )
-        params = {
-            "service": challenge.get("service", ""),
-            "scope": challenge.get("scope") or f"repository:{self._image.path}:pull",
-        }
-        return {"Authorization": f"Bearer {await self._token(realm, params, login)}"}
 
-    async def _token(self, realm: URL, params: dict[str, str], login: Login | None) -> str:
-        """Fetch a bearer token, using the login if there is one. Raises ImageError."""
-        if login and login.token:
-            form = {**params, "grant_type": "refresh_token", "client_id": CLIENT}
-            form["refresh_token"] = login.token
-            request = self._session.post(realm, data=form)
-        else:
-            headers = _basic(login) if login else {}
-            query = realm.update_query({**params, "scope": params["scope"].split()})
-            request = self._session.get(query, headers=headers)
-        async with request as response:
-            if response.status >= BAD_REQUEST:
-                raise await _error_from(response, self._image)
-            try:
-                body = fields(first_value(await _body(response, f"the token of {realm}")))
-            except ValueError as error:
-                raise ImageError(f"{realm} returned no token: {error}") from error
-        if not isinstance(token := body.get("access_token") or body.get("token"), str) or not token:
-            raise ImageError(f"{realm} returned no token")
-        return token
+def _backoff_s(tries: int) -> float:
+    return RETRY_S * 2.0**tries
 
 
-class _TemporaryError(aiohttp.ClientError):
-    """A temporary error from the registry or its redirect target."""
-
-
-class _MethodNotAllowed(ImageError):
-    """The response 405, which some registries give to HEAD."""
-
-
-async def _wait_out(limit: RateLimited, tries: int) -> None:
-    """Wait before the next try, or raise the error if there is none."""
+async def _wait_for_rate_limit(limit: RateLimited, tries: int) -> None:
+    """Wait before the next try, or raise the error if no tries are left or the wait is long."""
     if tries >= TRIES or limit.retry_after_s > PAUSE_MAX_S:
         raise limit
-    await asyncio.sleep(max(limit.retry_after_s, RETRY_S * 2**tries))
-
-
-def parameters_of(challenge: str) -> dict[str, str]:
-    """Return the parameters of a WWW-Authenticate header, by lower-case name."""
-    found = _PARAMETER.findall(challenge)
-    return {name.lower(): re.sub(r"\\(.)", r"\1", quoted) or bare for name, quoted, bare in found}
+    await asyncio.sleep(max(limit.retry_after_s, _backoff_s(tries)))
 
 
 def is_loopback(registry: str) -> bool:
@@ -306,61 +248,6 @@ def is_loopback(registry: str) -> bool:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
-
-
-def retry_after_s(header: str, now: datetime) -> float:
-    """Parse Retry-After, which has seconds or a date; 0 if it is missing or invalid."""
-    try:
-        if header.isdigit():
-            wait_s = float(header)
-        else:
-            date = parsedate_to_datetime(header)
-            wait_s = (date.replace(tzinfo=date.tzinfo or UTC) - now).total_seconds()
-    except (ValueError, OverflowError):
-        return 0.0
-    return min(max(wait_s, 0.0), RETRY_AFTER_MAX_S)
-
-
-def _range_header(done: int) -> dict[str, str]:
-    return {"Range": f"bytes={done}-"} if done else {}
-
-
-def _basic(login: Login) -> dict[str, str]:
-    encoded = base64.b64encode(f"{login.user}:{login.password}".encode()).decode()
-    return {"Authorization": f"Basic {encoded}"}
-
-
-async def _body(response: aiohttp.ClientResponse, description: str) -> bytes:
-    """Read a response to its end. Raises ImageError if it is too long for a document."""
-    data = bytearray()
-    async for chunk in response.content.iter_any():
-        data += chunk
-        if len(data) > DOCUMENT_BYTES_MAX:
-            raise ImageError(f"{description} is longer than {DOCUMENT_BYTES_MAX} bytes")
-    return bytes(data)
-
-
-async def _error_from(response: aiohttp.ClientResponse, image: Reference) -> Exception:
-    """Convert an error response to an exception, with the registry's message if any."""
-    text = f"{response.status} {response.reason}"
-    try:
-        for each in json.loads(await _body(response, "the error"))["errors"]:
-            text = str(each.get("message") or each.get("code") or text)
-    except (ValueError, KeyError, TypeError, AttributeError, ImageError, *NETWORK_ERRORS):
-        log.debug("registry error without a message", url=str(response.url))
-    if response.status in (UNAUTHORIZED, FORBIDDEN):
-        return ImageNotAccessible(f"{image.registry} denies access to {image.path}: {text}")
-    if response.status == NOT_FOUND:
-        return ImageNotAccessible(f"{image}: not found at {image.registry}: {text}")
-    if response.status == TOO_MANY_REQUESTS:
-        wait_s = retry_after_s(response.headers.get("Retry-After", ""), SystemClock().now())
-        wait = f", retry after {wait_s:.0f} s" if wait_s else ""
-        limit = f"{response.url.host} limits the rate of pulls (429 Too Many Requests{wait})"
-        return RateLimited(f"{limit}: {text}", wait_s)
-    if response.status >= SERVER_ERROR or response.status == REQUEST_TIMEOUT:
-        return _TemporaryError(f"{response.status}: {text}")
-    kind = _MethodNotAllowed if response.status == METHOD_NOT_ALLOWED else ImageError
-    return kind(f"{image.registry}: {text}")
 
 
 def _reason(error: BaseException) -> str:

@@ -4,7 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pybernetes.engine.images.registry import RETRY_AFTER_MAX_S, parameters_of, retry_after_s
+from pybernetes.engine.images.registry_auth import parameters_of
+from pybernetes.engine.images.registry_responses import RETRY_AFTER_MAX_S, retry_after_s
 
 
 @pytest.mark.parametrize(

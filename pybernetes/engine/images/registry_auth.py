@@ -1,0 +1,102 @@
+"""Meets a registry's authentication challenge: with a login itself, or with a token for it.
+
+Source: distribution, docs/spec/auth.
+"""
+
+import base64
+import re
+from typing import Final
+
+import aiohttp
+from yarl import URL
+
+from pybernetes.formats.go_json import fields, first_value
+
+from ..core.logins import Login
+from ..core.manifests import ImageError
+from ..core.references import Reference
+from .registry_responses import read_document, read_error
+
+CLIENT_ID = "pybernetes"
+_PARAMETER: Final = re.compile(
+    r'(?P<name>\w+)=(?:"(?P<quoted>(?:\\.|[^"\\])*)"|(?P<bare>[^\s,"]+))'
+)
+
+
+class Authenticator:
+    """Gets the permission to pull one image. Raises ImageError or an aiohttp error."""
+
+    def __init__(self, session: aiohttp.ClientSession, image: Reference) -> None:
+        self._session = session
+        self._image = image
+
+    async def authenticate(
+        self, refusal: aiohttp.ClientResponse, login: Login | None
+    ) -> dict[str, str]:
+        """Return the Authorization header that a 401 asks for; none for Basic without a login."""
+        challenge = _bearer_challenge(refusal)
+        if challenge is None:
+            return _basic_header(login) if login and login.password else {}
+        registry = self._image.registry
+        realm = URL(challenge.get("realm", ""))
+        if realm.scheme not in ("http", "https"):
+            raise ImageError(f"{registry} requires a token, but names no realm")
+        if login and realm.scheme == "http" and refusal.url.scheme == "https":
+            raise ImageError(f"{registry} asks for credentials to be sent to {realm} without TLS")
+        token = await self._fetch_token(
+            realm,
+            login,
+            service=challenge.get("service", ""),
+            scope=challenge.get("scope") or f"repository:{self._image.path}:pull",
+        )
+        return {"Authorization": f"Bearer {token}"}
+
+    async def _fetch_token(
+        self, realm: URL, login: Login | None, *, service: str, scope: str
+    ) -> str:
+        if login and login.token:
+            form = {
+                "service": service,
+                "scope": scope,
+                "grant_type": "refresh_token",
+                "client_id": CLIENT_ID,
+                "refresh_token": login.token,
+            }
+            request = self._session.post(realm, data=form)
+        else:
+            headers = _basic_header(login) if login else {}
+            url = realm.update_query(service=service, scope=scope.split())
+            request = self._session.get(url, headers=headers)
+        async with request as response:
+            if not response.ok:
+                raise await read_error(response, self._image)
+            body = await read_document(response, f"the token of {realm}")
+        try:
+            members = fields(first_value(body))
+        except ValueError as error:
+            raise ImageError(f"{realm} returned no token: {error}") from error
+        token = members.get("access_token") or members.get("token")
+        if not token or not isinstance(token, str):
+            raise ImageError(f"{realm} returned no token")
+        return token
+
+
+def _bearer_challenge(refusal: aiohttp.ClientResponse) -> dict[str, str] | None:
+    for challenge in refusal.headers.getall("WWW-Authenticate", []):
+        if challenge.lower().startswith("bearer "):
+            return parameters_of(challenge)
+    return None
+
+
+def parameters_of(challenge: str) -> dict[str, str]:
+    """Return the parameters of a WWW-Authenticate header, by lower-case name."""
+    parameters = {}
+    for name, quoted, bare in _PARAMETER.findall(challenge):
+        unescaped = re.sub(r"\\(.)", r"\1", quoted)
+        parameters[name.lower()] = unescaped or bare
+    return parameters
+
+
+def _basic_header(login: Login) -> dict[str, str]:
+    encoded = base64.b64encode(f"{login.user}:{login.password}".encode()).decode()
+    return {"Authorization": f"Basic {encoded}"}
