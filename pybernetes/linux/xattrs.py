@@ -6,6 +6,8 @@ import sys
 
 CAPABILITY = "security.capability"
 """The capabilities that a program gets when it starts."""
+OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
+"""The prefixes that overlayfs trusts: root's reads the first, others and the tracer the second."""
 ACCESS_ACL = "system.posix_acl_access"
 DEFAULT_ACL = "system.posix_acl_default"
 """The ACL that the new entries of a directory get, in place of the umask."""

@@ -9,8 +9,8 @@ import aiohttp
 from pybernetes.component.http_proxy import proxy_middleware
 from pybernetes.component.trust import client_context
 
-from ..images.layers import FREE_BYTES_MIN
 from ..images.registry import CONNECT_TIMEOUT_S, READ_TIMEOUT_S
+from ..images.unpack_client import FREE_BYTES_MIN
 
 
 async def download(url: str, path: Path, checksum: str) -> None:

@@ -21,6 +21,7 @@ from ..core.manifests import check_layer_count, digest_of
 from ..images import layers
 from ..images.pack import pack_layer
 from ..images.store import EMPTY_LAYER
+from ..images.unpack_client import FREE_BYTES_MIN, run_unpacker
 from .cache import CachedStep, cache_key, layer_kind
 from .copying import tar_of_path, tar_of_step
 from .core.mounts import RunMount
@@ -167,7 +168,7 @@ class _LayerMaker:
         for number, (mount, tar) in enumerate(tars.items()):
             parent = directory / f"bind-{number}"
             parent.mkdir()
-            await layers.unpack(parent, lock, layers.streamed(tar.pieces()), self._store.owners)
+            await run_unpacker(parent, lock, layers.streamed(tar.pieces()), self._store.owners)
             copies[mount] = parent / BIND_COPY
         return copies
 
@@ -218,7 +219,7 @@ class _LayerMaker:
         """Move a directory's files into a new layer, or copy them if they are on a tmpfs."""
         if not _is_on_same_device(directory, self._cache.path):
             return await self._store_tar(pack_layer(directory, self._store.owners))
-        if shutil.disk_usage(directory).free < layers.FREE_BYTES_MIN:
+        if shutil.disk_usage(directory).free < FREE_BYTES_MIN:
             raise ValueError("not enough disk space for the layer")
         # A random diff ID saves reading every file. An exported archive gets real digests.
         diff_id = digest_of(os.urandom(RANDOM_ID_BYTES))

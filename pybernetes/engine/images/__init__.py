@@ -1,1 +1,20 @@
-"""Image management without a container engine: pull, unpack, store and garbage-collect."""
+"""Gets images, and stores them as unpacked layers.
+
+Where images come from. Both ways end in `add`:
+
+- `pull`: from a `registry` (with `registry_auth`, `registry_responses` and `docker_login`)
+- `load`: from `archives` (with `archive_files`)
+
+Where they are kept:
+
+- `store`: the names and configs of one cluster's images
+- `layer_store`: the layers, which clusters share at a `location`, and whose `seals` reveal damage
+
+How a tar archive (`tar_format`) becomes a layer:
+
+- `layers` makes each layer once, with `unpack_client` and `implied_directories`
+- `unpack` is the confined program that does the work, with `layer_reader`, `extraction`,
+  `symlinks` and `whiteouts`
+
+The way back: `pack` turns a layer into a tar archive, and `export` an image.
+"""

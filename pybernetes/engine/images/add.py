@@ -28,11 +28,12 @@ async def add_image(
     credentials.
     """
     diff_ids = manifests.diff_ids(config, len(manifest.layers))
-    await in_thread(store.open)  # the user may have deleted a part of it
-    with ExitStack() as locks:
+    await in_thread(store.open)  # the user may have deleted a part of the store
+    with ExitStack() as locks:  # until the image has a name, only the locks keep its layers
+        layers = await ensure(store, manifest.layers, diff_ids, content, locks)
         image = StoredImage(
             id=manifest.config.digest,
-            layers=await ensure(store, manifest.layers, diff_ids, content, locks),
+            layers=layers,
             size_bytes=manifest.size,
             document=config,
             digest=digest,

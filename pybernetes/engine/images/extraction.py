@@ -14,12 +14,12 @@ from tarfile import TarInfo
 from pybernetes.linux import capabilities, ownership_records, users
 from pybernetes.linux.ownership_records import PERMISSION_BITS, Ownership
 from pybernetes.linux.removal import remove_tree
-from pybernetes.linux.xattrs import CAPABILITY
+from pybernetes.linux.xattrs import CAPABILITY, OVERLAY_XATTRS
 
 from ..layer_stack import OPAQUE_MARKER, WHITEOUT
 from .layer_reader import LayerError, LayerReader
 from .symlinks import resolve_in_root
-from .tar_format import ENCODING, ENCODING_ERRORS, OVERLAY_XATTRS, PAX_XATTR
+from .tar_format import ENCODING, ENCODING_ERRORS, PAX_XATTR
 from .whiteouts import Whiteouts
 
 AUFS_METADATA = ".wh..wh."

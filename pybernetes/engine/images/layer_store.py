@@ -9,6 +9,10 @@
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
 - `builds/`: the build cache (`builder/cache.py`), whose layers expire like those of no cluster
 
+A layer's life: `begin` gives it a staging directory, `finish` seals it and moves it into place, and
+`flush` lets it survive a reboot. `sweep`, or a failed `check`, discards it: one rename takes it back
+to `making/`, where its files are removed. So `layers/` never has a partial layer.
+
 Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
 requires an exclusive lock. There are no reference counts that a crash could corrupt.
 """
@@ -21,9 +25,8 @@ import os
 import re
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
-from itertools import accumulate
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pybernetes.linux import ownership_records, users
 from pybernetes.linux.files import (
@@ -43,13 +46,27 @@ from ..host.owner_keeping import OwnerKeeping
 from . import seals
 from .seals import Seal
 
-REMOVED = "removed-"
+REMOVED_PREFIX = "removed-"
 """The name prefix of directories in `making/` that are being removed."""
 BUILDS = "builds"
-COPY = re.compile(r".+-\d+-\d+")
+SINGLE_OWNER_COPY = re.compile(r".+-\d+-\d+")
 CACHE_BYTES_MAX = 10 * 10**9
 """How much is kept of the layers that no cluster refers to."""
-ROOT_KIND, USER_KIND, TRACED_KIND = KINDS = ("r", "u", "t")
+CLUSTER_HASH_CHARACTERS = 32
+
+# A layer's first letter says who unpacked it, and so how it keeps owners and whiteouts.
+ROOT_KIND = "r"
+USER_KIND = "u"
+TRACED_KIND = "t"
+KINDS = (ROOT_KIND, USER_KIND, TRACED_KIND)
+
+
+class Staging(NamedTuple):
+    """A directory in `making/`."""
+
+    path: Path
+    lock: int
+    """The descriptor that holds the directory's exclusive lock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +80,13 @@ class CachedLayer:
 
 def surplus_layers(layers: Iterable[CachedLayer], bytes_max: int) -> set[str]:
     """Return the least recently used layers, without which the others fit into `bytes_max`."""
-    ordered = sorted(layers, key=lambda each: (-each.used_at_s, each.name))
-    totals = accumulate(each.size_bytes for each in ordered)
-    return {each.name for each, total in zip(ordered, totals, strict=True) if total > bytes_max}
+    surplus = set()
+    total_bytes = 0
+    for layer in sorted(layers, key=lambda layer: (-layer.used_at_s, layer.name)):
+        total_bytes += layer.size_bytes
+        if total_bytes > bytes_max:
+            surplus.add(layer.name)
+    return surplus
 
 
 def kind(owners: OwnerKeeping) -> str:
@@ -103,18 +124,23 @@ class LayerStore:
         self.path.chmod(0o700)  # keep non-root users away from the images' setuid programs
         for name in ("making", "seals", "flushed", "clusters", "layers"):
             (self.path / name).mkdir(exist_ok=True, mode=0o700)
-        boot, boot_file = boot_id().encode(), self.path / "boot"
+        this_boot = boot_id().encode()
+        boot_file = self.path / "boot"
         with self.exclusive():
-            if boot_file.exists() and boot_file.read_bytes().strip() == boot:
-                return
-            flushed = set(os.listdir(self.path / "flushed"))
-            for record in records(self.path / "images"):
-                if record.get("boot", "") is None:  # how earlier releases marked it as flushed
-                    flushed.update(record["layers"])
-            self._hide_unlocked(self.names() - flushed)
-            for name in self.names() - flushed if self.is_shared else ():
-                self._hide_layer(name)  # it is in use, so the user has tried to delete the store
-            boot_file.write_bytes(boot)
+            if not boot_file.exists() or boot_file.read_bytes().strip() != this_boot:
+                self._discard_unflushed()
+                boot_file.write_bytes(this_boot)
+
+    def _discard_unflushed(self) -> None:
+        flushed = set(os.listdir(self.path / "flushed"))
+        for record in records(self.path / "images"):
+            if "boot" in record and record["boot"] is None:  # an earlier release has flushed it
+                flushed.update(record["layers"])
+        self._discard_unlocked(self.names() - flushed)
+        if self.is_shared:
+            # These are in use, so there was no reboot: the user has tried to delete the store.
+            for name in self.names() - flushed:
+                self._discard(name)
 
     def exclusive(self) -> AbstractContextManager[object]:
         """Exclude other changes to the records of all clusters, and the removal of layers."""
@@ -124,7 +150,7 @@ class LayerStore:
         """Keep the layers of the image records in a directory, for as long as it exists."""
         if self.is_shared:
             directory = directory.resolve()
-            name = hashlib.sha256(os.fsencode(directory)).hexdigest()[:32]
+            name = hashlib.sha256(os.fsencode(directory)).hexdigest()[:CLUSTER_HASH_CHARACTERS]
             with suppress(FileExistsError):
                 (self.path / "clusters" / name).symlink_to(directory)
 
@@ -134,43 +160,47 @@ class LayerStore:
         """Return a layer's directory, whether or not it exists."""
         return self.path / "layers" / name
 
-    def begin(self, layer: str) -> tuple[Path, int] | None:
-        """Return an empty staging directory for a new layer, and its lock descriptor.
+    def begin(self, layer: str) -> Staging | None:
+        """Return an empty, locked staging directory for a new layer.
 
         Return None if another process is unpacking the layer or has just finished it.
         """
         self.open()  # the user may have deleted the store
         path = self.path / "making" / layer
         path.mkdir(exist_ok=True)
-        descriptor = directory_locks.lock(path, directory_locks.EXCLUSIVE)
-        if descriptor is None:
+        lock = directory_locks.lock(path, directory_locks.EXCLUSIVE)
+        if lock is None:
             return None
-        exists, has_leftovers = self.layer(layer).exists(), any(path.iterdir())
-        if not exists and not has_leftovers:
-            self._marker(layer).unlink(missing_ok=True)  # the layer was deleted by hand
-            # Every layer and every file of a build starts here, also in a store that has an ACL.
-            stop_inheritance(path)
-            path.chmod(0o755)
-            return path, descriptor
-        self.abandon(path, descriptor)
-        return None if exists else self.begin(layer)
+        staging = Staging(path, lock)
+        if self.layer(layer).exists():
+            self.abandon(staging)
+            return None
+        if any(path.iterdir()):  # an earlier attempt has crashed
+            self.abandon(staging)
+            return self.begin(layer)
+        self._flush_marker(layer).unlink(missing_ok=True)  # the layer was deleted by hand
+        # Every layer and every file of a build starts here, also in a store that has an ACL.
+        stop_inheritance(path)
+        path.chmod(0o755)
+        return staging
 
     @contextmanager
-    def temporary(self) -> Iterator[tuple[Path, int]]:
-        """Yield an empty directory and its lock descriptor. After a crash, `sweep` removes it."""
-        while (started := self.begin(f"temporary-{os.urandom(8).hex()}")) is None:
-            pass  # a sweep has locked it first
+    def temporary(self) -> Iterator[Staging]:
+        """Yield an empty, locked directory. After a crash, `sweep` removes it."""
+        staging = None
+        while staging is None:  # a sweep may lock a new directory first
+            staging = self.begin(_unique_name("temporary-"))
         try:
-            yield started
+            yield staging
         finally:
-            self.abandon(*started)
+            self.abandon(staging)
 
-    def abandon(self, path: Path, descriptor: int) -> None:
+    def abandon(self, staging: Staging) -> None:
         """Remove a staging directory and release its lock."""
         try:
-            container_files.remove(self._hide(path))
+            container_files.remove(self._move_aside(staging.path))
         finally:
-            os.close(descriptor)
+            os.close(staging.lock)
 
     def finish(self, layer: str, descriptor: int) -> None:
         """Seal a layer and move it into place, keeping a shared lock on it; this may be slow."""
@@ -181,53 +211,70 @@ class LayerStore:
             (self.path / "making" / layer).rename(self.layer(layer))
 
     def check(self, layer: str, descriptor: int) -> bool:
-        """Return whether a locked layer is intact, and otherwise remove it; this may be slow.
+        """Return whether a locked layer is intact, and otherwise discard it; this may be slow.
 
         Containers that already run on it keep its files. An older release's layer is sealed as it
         is first found.
         """
-        seal, found = self.seal(layer), None
+        stored = self.seal(layer)
         if os.fstat(descriptor).st_uid != os.geteuid():  # root must change nothing for another user
-            return seal is None or seal.matches(seals.compute(descriptor))
+            return stored is None or stored.matches(seals.compute(descriptor))
         try:
-            with suppress(FileNotFoundError):  # it is being deleted
-                found = seals.compute(descriptor, mirror=not _is_final(seal))
+            current = seals.compute(descriptor, mirror=_needs_mirroring(stored))
         except PermissionError:  # only the user namespace that can use its files can list them
             return True
-        if seal and found and seal.matches(found) and not found.is_mirrored:
-            return True
+        except FileNotFoundError:  # its files are being deleted
+            self._discard_damaged(layer, descriptor)
+            return False
+        is_intact = stored.matches(current) if stored else _is_from_0_3(layer)
+        if not is_intact:
+            self._discard_damaged(layer, descriptor)
+            return False
+        if stored is None or current.is_mirrored:
+            return self._reseal(layer, descriptor, current)
+        return True
+
+    def _discard_damaged(self, layer: str, descriptor: int) -> None:
         self.open()
-        is_intact = found and (seal.matches(found) if seal else _is_from_0_3(layer))
+        with self.exclusive():
+            if not directory_locks.is_same(self.layer(layer), descriptor):
+                return  # another process was first, and may have unpacked the layer again
+            self._discard(layer)
+        sync_directory(self.path / "flushed")
+
+    def _reseal(self, layer: str, descriptor: int, seal: Seal) -> bool:
+        """Store a layer's new seal; return False if another process has discarded the layer."""
+        self.open()
         with self.exclusive():
             if not directory_locks.is_same(self.layer(layer), descriptor):
                 return False
-            if found and is_intact:
-                with suppress(OSError):  # a full disk must not keep containers from starting
-                    self._write_seal(layer, found)
-                return True
-            self._hide_layer(layer)
-        sync_directory(self.path / "flushed")
-        return False
+            with suppress(OSError):  # a full disk must not keep containers from starting
+                self._write_seal(layer, seal)
+        return True
 
     def seal(self, layer: str) -> Seal | None:
         """Return a layer's seal; None if it is missing or damaged."""
+        path = self.path / "seals" / layer
         with suppress(FileNotFoundError, ValueError, TypeError):
-            return Seal(*json.loads((self.path / "seals" / layer).read_bytes()))
+            return Seal(*json.loads(path.read_bytes()))
         return None
 
     def entries(self, layer: str) -> int | None:
         """Return the number of a layer's files; None if it must be checked before it is used."""
-        return seal.entries if (seal := self.seal(layer)) and _is_final(seal) else None
+        seal = self.seal(layer)
+        if seal is None or _needs_mirroring(seal):
+            return None
+        return seal.entries
 
     def use(self, layer: str) -> None:
         """Update a layer's time of last use."""
         with suppress(FileNotFoundError):
-            os.utime(self._marker(layer))
+            os.utime(self._flush_marker(layer))
 
     def size_bytes(self, layer: str) -> int:
         """Return a layer's size on disk; this may be slow until it is flushed."""
         with suppress(FileNotFoundError, ValueError):
-            return int(self._marker(layer).read_text())
+            return int(self._flush_marker(layer).read_text())
         if known_size := self._unflushed_sizes.get(layer):
             return known_size
         with suppress(FileNotFoundError):
@@ -240,111 +287,131 @@ class LayerStore:
 
     def flush(self) -> None:
         """Flush all new layers to disk; this may be slow."""
-        new = {name: self._identity(name) for name in self.names() if not self._is_settled(name)}
-        if new:
-            sizes = {name: self.size_bytes(name) for name in new}
-            self._unflushed_sizes.clear()
-            sync_file_system(self.path)
-            with self.exclusive():
-                for name, identity in new.items():
-                    if identity is not None and self._identity(name) == identity:
-                        self._marker(name).write_text(str(sizes[name]))
-            sync_file_system(self.path)
+        identities = {
+            name: self._identity(name) for name in self.names() if self._needs_flush(name)
+        }
+        if not identities:
+            return
+        sizes = {name: self.size_bytes(name) for name in identities}
+        self._unflushed_sizes.clear()
+        sync_file_system(self.path)
+        with self.exclusive():
+            for name, identity in identities.items():
+                # A layer that was unpacked again meanwhile may have missed the sync.
+                if identity is not None and self._identity(name) == identity:
+                    self._flush_marker(name).write_text(str(sizes[name]))
+        sync_file_system(self.path)
 
     def migrate(self) -> None:
         """Seal the layers of older releases; this may be slow."""
-        for name in (x for x in self.names() if _is_from_0_3(x) and self.entries(x) is None):
-            with directory_locks.locked(self.layer(name), directory_locks.SHARED) as descriptor:
-                if descriptor is not None:
-                    self.check(name, descriptor)
+        for name in self.names():
+            if _is_from_0_3(name) and self.entries(name) is None:
+                with directory_locks.locked(self.layer(name), directory_locks.SHARED) as lock:
+                    if lock is not None:
+                        self.check(name, lock)
 
     def sizes(self) -> tuple[dict[str, int], set[str]]:
         """Return the size of each layer, and the layers that a cluster refers to."""
         with self.exclusive():
-            referenced = self._referenced()
+            referenced = self._collect_references()
         return {name: self.size_bytes(name) for name in self.names()}, referenced
 
     def sweep(self, released: Collection[str] = (), *, keep_bytes: int = CACHE_BYTES_MAX) -> None:
         """Remove unfinished work, and layers that are unreferenced and unlocked; this may be slow.
 
-        It keeps `keep_bytes` of them: those of the build cache, and in a shared store also the
-        others, for later clusters, unless they are `released`.
+        Up to `keep_bytes` of such layers stay as a cache: see `_choose_for_removal`.
         """
-
-        def choose(unreferenced: set[str]) -> set[str]:
-            if not (unreferenced and keep_bytes):
-                return unreferenced
-            unwanted = {
-                name
-                for name in unreferenced
-                if name in released or COPY.fullmatch(name) or not self.is_shared
-            }
-            if unwanted:  # most sweeps of a shared store need not read the build cache's records
-                unwanted -= self.of_builds()
-            cached = filter(None, map(self._cached, unreferenced - unwanted))
-            return unwanted | surplus_layers(cached, keep_bytes)
-
         with self.exclusive():  # new layers stay locked until they are recorded
-            self._hide_unlocked(choose(self.names() - self._referenced()))
-            for name in {*names_in(self.path / "seals")} - self.names():
+            self._discard_unlocked(self._choose_for_removal(released, keep_bytes))
+            sealed = set(names_in(self.path / "seals"))
+            for name in sealed - self.names():
                 (self.path / "seals" / name).unlink(missing_ok=True)
+        self._remove_unlocked_staging()
+
+    def _choose_for_removal(self, released: Collection[str], keep_bytes: int) -> set[str]:
+        """Return the unreferenced layers that are not worth caching, or that exceed `keep_bytes`.
+
+        The build cache's layers are worth it. A shared store also caches other layers for later
+        clusters, except copies, and those that the removal of an image has just `released`.
+        """
+        unreferenced = self.names() - self._collect_references()
+        if not keep_bytes:
+            return unreferenced
+        unwanted = {
+            name
+            for name in unreferenced
+            if not self.is_shared or name in released or SINGLE_OWNER_COPY.fullmatch(name)
+        }
+        if unwanted:  # most sweeps of a shared store need not read the build cache's records
+            unwanted -= self.of_builds()
+        markers = [self._read_flush_marker(name) for name in unreferenced - unwanted]
+        flushed = [layer for layer in markers if layer is not None]
+        return unwanted | surplus_layers(flushed, keep_bytes)
+
+    def _remove_unlocked_staging(self) -> None:
+        """Remove as much of `making/` as possible, and then raise the first error."""
         errors = []
-        for path in (self.path / "making" / each for each in names_in(self.path / "making")):
+        for name in names_in(self.path / "making"):
+            path = self.path / "making" / name
             if path.is_file():  # earlier releases staged records here
                 path.unlink(missing_ok=True)
-            elif (descriptor := directory_locks.lock(path, directory_locks.EXCLUSIVE)) is not None:
-                try:
-                    self.abandon(path, descriptor)
-                except OSError as error:  # such as files of subordinate IDs that the user has lost
-                    errors.append(error)
+                continue
+            lock = directory_locks.lock(path, directory_locks.EXCLUSIVE)
+            if lock is None:
+                continue
+            try:
+                self.abandon(Staging(path, lock))
+            except OSError as error:  # such as files of subordinate IDs that the user has lost
+                errors.append(error)
         if errors:
             raise errors[0]
 
     def of_builds(self) -> set[str]:
         """Return the layers that the build cache names."""
-        directories = (self.path / BUILDS / each for each in ("images", "steps"))
-        return {x for each in directories for record in records(each) for x in record["layers"]}
+        cache = self.path / BUILDS
+        return _layers_named_in(cache / "images") | _layers_named_in(cache / "steps")
 
-    def _referenced(self) -> set[str]:
+    def _collect_references(self) -> set[str]:
         """Return the layers of all clusters' images, and forget the clusters that are gone."""
-        directories = [self.path / "images"]
-        for link in (self.path / "clusters" / each for each in names_in(self.path / "clusters")):
+        referenced = _layers_named_in(self.path / "images")
+        for name in names_in(self.path / "clusters"):
+            link = self.path / "clusters" / name
             if link.exists():
-                directories.append(link)
+                referenced |= _layers_named_in(link)
             else:
                 link.unlink(missing_ok=True)
-        return {
-            name for each in directories for record in records(each) for name in record["layers"]
-        }
+        return referenced
 
-    def _hide_unlocked(self, names: Collection[str]) -> None:
+    def _discard_unlocked(self, names: Collection[str]) -> None:
         """Move layers to `making/` for removal, unless they are in use."""
         for name in names:
             with directory_locks.locked(self.layer(name), directory_locks.EXCLUSIVE) as descriptor:
                 if descriptor is not None:
-                    self._hide_layer(name)
+                    self._discard(name)
         if names:  # or a power failure could leave a marker beside a half-removed layer
             sync_directory(self.path / "flushed")
 
-    def _hide_layer(self, name: str) -> None:
-        self._marker(name).unlink(missing_ok=True)
-        self._hide(self.layer(name))
+    def _discard(self, name: str) -> None:
+        self._flush_marker(name).unlink(missing_ok=True)
+        self._move_aside(self.layer(name))
 
     def _write_seal(self, layer: str, seal: Seal) -> None:
         replace_file(self.path / "seals" / layer, json.dumps(seal).encode(), fsync=False)
 
-    def _hide(self, path: Path) -> Path:
+    def _move_aside(self, path: Path) -> Path:
         """Rename a locked directory to a temporary name, and return the new path."""
-        return path.rename(self.path / "making" / f"{REMOVED}{os.urandom(8).hex()}")
+        return path.rename(self.path / "making" / _unique_name(REMOVED_PREFIX))
 
-    def _cached(self, name: str) -> CachedLayer | None:
+    def _read_flush_marker(self, name: str) -> CachedLayer | None:
         with suppress(FileNotFoundError, ValueError):
-            marker = self._marker(name)
-            return CachedLayer(name, int(marker.read_text()), marker.stat().st_mtime)
+            marker = self._flush_marker(name)
+            return CachedLayer(
+                name, size_bytes=int(marker.read_text()), used_at_s=marker.stat().st_mtime
+            )
         return None
 
-    def _is_settled(self, name: str) -> bool:
-        return bool(COPY.fullmatch(name) or self._cached(name))
+    def _needs_flush(self, name: str) -> bool:
+        return not SINGLE_OWNER_COPY.fullmatch(name) and self._read_flush_marker(name) is None
 
     def _identity(self, name: str) -> tuple[int, int] | None:
         """Return what changes if a layer is removed and unpacked again."""
@@ -355,23 +422,33 @@ class LayerStore:
 
     def names(self) -> set[str]:
         """Return the names of all layers."""
-        return {*names_in(self.path / "layers")}
+        return set(names_in(self.path / "layers"))
 
-    def _marker(self, name: str) -> Path:
+    def _flush_marker(self, name: str) -> Path:
         return self.path / "flushed" / name
 
 
 def _is_from_0_3(layer: str) -> bool:
     """Return whether a layer may lack a seal, because version 0.3.0 or earlier unpacked it."""
-    return not (layer.startswith(KINDS) or COPY.fullmatch(layer))
+    return not (layer.startswith(KINDS) or SINGLE_OWNER_COPY.fullmatch(layer))
 
 
-def _is_final(seal: Seal | None) -> bool:
-    """Return whether this process needs no `mirror` to read a layer."""
-    return bool(seal and seal.is_mirrored) or not is_machine_root()
+def _needs_mirroring(seal: Seal | None) -> bool:
+    """Return whether this process must mirror a layer's xattrs before using it; see `seals`."""
+    is_mirrored = seal is not None and seal.is_mirrored
+    return not is_mirrored and is_machine_root()
+
+
+def _unique_name(prefix: str) -> str:
+    return prefix + os.urandom(8).hex()
+
+
+def _layers_named_in(directory: Path) -> set[str]:
+    return {layer for record in records(directory) for layer in record["layers"]}
 
 
 def records(directory: Path) -> Iterator[dict[str, Any]]:
     """Yield the records in a directory. Raises OSError if it exists but cannot be read."""
-    paths = (directory / each for each in names_in(directory) if each.endswith(".json"))
-    yield from filter(None, map(read_record, paths))
+    for name in names_in(directory):
+        if name.endswith(".json") and (record := read_record(directory / name)):
+            yield record

@@ -1,21 +1,24 @@
-"""Unpacks each image layer once, however many containers and processes need it concurrently."""
+"""Unpacks each image layer once, however many containers and processes need it concurrently.
+
+Every new layer goes through `_ensure_layer`:
+
+1. If the store has the layer intact, lock it and stop.
+2. Lock its staging directory. If another process has that, wait and start again.
+3. Fill the directory: from a blob, a build or another layer.
+4. Seal it and move it into place; after a failure, remove it.
+
+A layer then stays locked until the caller closes `locks`, so no sweep takes it before it is in the
+record of an image. Lists of layer names have the topmost first.
+"""
 
 import asyncio
-import json
 import os
-import shutil
-import socket
-import stat
-import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
-from contextlib import ExitStack, aclosing, closing, suppress
-from functools import cache, partial
-from importlib.util import find_spec
+from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 from pybernetes.linux import ownership_records
-from pybernetes.linux.files import DIRECTORY_FLAGS
 from pybernetes.linux.users import Ids
 from pybernetes.linux.xattrs import xattr_names
 from pybernetes.primitives.batches import batches
@@ -25,38 +28,39 @@ from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, ImageError, digest_of, layer_names
 from ..host.container_files import run_as_root
-from ..host.owner_keeping import OwnerKeeping
+from .implied_directories import inherit_metadata
+from .layer_store import Staging
 from .pack import pack_layer
 from .store import EMPTY_LAYER, Store, UnpackingStore
+from .unpack_client import run_unpacker
 
-UNPACK = f"""import sys; sys.path += sys.argv[4:]
-from {__package__}.unpack import main; sys.exit(main(*sys.argv[1:4]))"""
-PACKAGES = ("pybernetes", "isal", "backports.zstd")
-"""The packages that the unpacker imports; Python 3.14 has zstd in its standard library."""
-DOWNLOADS = 3
+DOWNLOADS_MAX = 3
 """Concurrent downloads per image, as in Docker."""
 POLL_INTERVAL_S = 0.1
 """Poll interval while another process unpacks a layer; flock has no notification."""
 CHUNK_BYTES = 1 << 20
 """How much of a layer a thread packs at once."""
 TOP_XATTRS = (ownership_records.STAT, "trusted.overlay.opaque", "user.overlay.opaque")
-FREE_BYTES_MIN = 256 << 20
-"""Disk space that unpacking a layer must leave free."""
+"""The xattrs of a layer's top directory that `adopt` keeps."""
 
 Content = Callable[[Blob], AsyncGenerator[bytes, None]]
 """Yields a blob's data in chunks."""
 Pieces = Generator[bytes, None, None]
+"""A tar archive in pieces of any size, from a generator that blocks."""
+Fill = Callable[[Staging], Awaitable[None]]
+"""Puts the files of a layer into its staging directory."""
 
 
 @dataclass(frozen=True, slots=True)
-class Layer:
-    """One layer of an image."""
+class _IncomingLayer:
+    """A layer of an image that is being pulled or loaded."""
 
     blob: Blob
     diff_id: str
     """The digest of the uncompressed tar."""
     lower_layers: tuple[str, ...]
-    """Names of the layers below it, topmost first."""
+    lower_task: asyncio.Task[None] | None
+    """The task that stores the layer directly below."""
 
 
 async def ensure(
@@ -72,49 +76,59 @@ async def ensure(
     """
     if not blobs:
         return await ensure_empty(store, locks)
-    names = tuple(map(store.layer_name, layer_names(diff_ids)))
-    semaphore = asyncio.Semaphore(DOWNLOADS)
-    last: asyncio.Task[None] | None = None
+    downloads = asyncio.Semaphore(DOWNLOADS_MAX)
+    names: tuple[str, ...] = ()
+    task: asyncio.Task[None] | None = None
     try:
         async with TaskGroup() as group:
-            for at, name in enumerate(names):
-                layer = Layer(blobs[at], diff_ids[at], names[:at][::-1])
-                fill = partial(_fill, store, layer, content, semaphore, last)
-                last = group.create_task(_ensure_layer(store, name, fill, locks))
+            for blob, diff_id, chain in zip(blobs, diff_ids, layer_names(diff_ids), strict=True):
+                name = store.layer_name(chain)
+                layer = _IncomingLayer(blob, diff_id, lower_layers=names, lower_task=task)
+                fill = partial(_fill_from_blob, store, layer, content, downloads)
+                task = group.create_task(_ensure_layer(store, name, fill, locks))
+                names = (name, *names)
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None  # the others failed the same way or were cancelled
-    return names[::-1]
+    return names
 
 
 async def ensure_empty(store: Store, locks: ExitStack) -> tuple[str, ...]:
     """Like `ensure`, for an image without layers."""
-    await _ensure_layer(store, EMPTY_LAYER, lambda *_: asyncio.sleep(0), locks)
+
+    async def leave_empty(_staging: Staging) -> None:
+        pass
+
+    await _ensure_layer(store, EMPTY_LAYER, leave_empty, locks)
     return (EMPTY_LAYER,)
 
 
 async def ensure_copy(store: Store, layer: str, owner: Ids, locks: ExitStack) -> Path:
     """Return a locked copy of a layer, in which `owner` owns every file. Raises OSError."""
 
-    async def fill(directory: Path, _lock: int) -> None:
-        await in_thread(run_as_root, "copy-for", store.layer(layer), directory, *owner)
+    async def copy_files(staging: Staging) -> None:
+        source = store.layer(layer)
+        await in_thread(run_as_root, "copy-for", source, staging.path, owner.uid, owner.gid)
 
-    await _ensure_layer(store, name := f"{layer}-{owner.uid}-{owner.gid}", fill, locks)
+    name = f"{layer}-{owner.uid}-{owner.gid}"
+    await _ensure_layer(store, name, copy_files, locks)
     return store.layer(name)
 
 
 async def ensure_real(
     store: UnpackingStore, names: Sequence[str], locks: ExitStack
 ) -> tuple[str, ...]:
-    """Like `ensure`, for copies of locked layers with records, in which those are applied.
+    """Copy locked layers that have recorded owners into layers with real ones; return the names.
 
     The copies get names of their own, because they lack devices and the owners of symlinks.
     """
 
-    def content(blob: Blob) -> AsyncGenerator[bytes, None]:
+    def pack(blob: Blob) -> AsyncGenerator[bytes, None]:
         return streamed(pack_layer(store.layer(blob.digest), store.owners))
 
-    ids = [f"recorded-{digest_of(each.encode())}" for each in reversed(names)]
-    return await ensure(store, [Blob(each, 0) for each in reversed(names)], ids, content, locks)
+    # Neither of these is a real digest, so they are not verified.
+    blobs = [Blob(digest=name, size=0) for name in reversed(names)]
+    diff_ids = [f"recorded-{digest_of(name.encode())}" for name in reversed(names)]
+    return await ensure(store, blobs, diff_ids, pack, locks)
 
 
 async def create(
@@ -124,13 +138,12 @@ async def create(
 
     It stays locked until `locks` is closed. Raises ImageError.
     """
+    lower_paths = [store.layer(name) for name in lower]
     with store.layers.temporary() as (unpacked, lock):
-        report = await unpack(unpacked, lock, streamed(tar), store.owners)
-        await in_thread(
-            _inherit_all, unpacked, [*map(store.layer, lower)], report["implied"], store.owners
-        )
+        report = await run_unpacker(unpacked, lock, streamed(tar), store.owners)
+        await in_thread(inherit_metadata, unpacked, lower_paths, report["implied"], store.owners)
         name = await adopt(store, unpacked, lower, report["diff_id"], locks)
-    return name, Blob(report["diff_id"], report["size"])
+    return name, Blob(digest=report["diff_id"], size=report["size"])
 
 
 async def adopt(
@@ -138,15 +151,18 @@ async def adopt(
 ) -> str:
     """Like `create`, but move the layer's files from a directory; return its name."""
 
-    async def fill(directory: Path, _lock: int) -> None:
-        for each in {*xattr_names(str(files))} & {*TOP_XATTRS}:
-            os.setxattr(directory, each, os.getxattr(files, each))
-        for each in os.listdir(files):
-            (files / each).rename(directory / each)
+    async def move_files(staging: Staging) -> None:
+        for xattr in xattr_names(files):
+            if xattr in TOP_XATTRS:
+                os.setxattr(staging.path, xattr, os.getxattr(files, xattr))
+        for entry in os.listdir(files):
+            (files / entry).rename(staging.path / entry)
 
-    # By the lower layers' names, not their diff IDs: it inherits owners, which some kinds lack.
-    name = store.layer_name(layer_names([*lower, diff_id])[-1])
-    await _ensure_layer(store, name, fill, locks)
+    # The chain has the lower layers' names, not their diff IDs: the new layer inherits owners from
+    # them, which some kinds of layers lack.
+    chain = layer_names([*lower, diff_id])[-1]
+    name = store.layer_name(chain)
+    await _ensure_layer(store, name, move_files, locks)
     return name
 
 
@@ -158,147 +174,76 @@ async def streamed(pieces: Pieces) -> AsyncGenerator[bytes, None]:
             yield chunk
 
 
-async def _fill(
+async def _fill_from_blob(
     store: UnpackingStore,
-    layer: Layer,
+    layer: _IncomingLayer,
     content: Content,
-    semaphore: asyncio.Semaphore,
-    below: "asyncio.Task[None] | None",
-    directory: Path,
-    lock: int,
+    downloads: asyncio.Semaphore,
+    staging: Staging,
 ) -> None:
-    """Unpack a layer, and complete it after the one `below`."""
-    async with semaphore:
-        report = await unpack(
-            directory, lock, content(layer.blob), store.owners, f"layer {layer.blob.digest}: "
+    """Unpack a layer at once, but complete it only after the layers that it inherits from."""
+    async with downloads:
+        report = await run_unpacker(
+            staging.path,
+            staging.lock,
+            tar=content(layer.blob),
+            owners=store.owners,
+            error_prefix=f"layer {layer.blob.digest}: ",
         )
-    for expected, key in ((layer.blob.digest, "digest"), (layer.diff_id, "diff_id")):
-        if expected.startswith("sha256:") and expected != report[key]:
-            raise ImageError(f"layer {expected} has the wrong digest {report[key]}")
-    if below is not None:
-        await asyncio.wait([below])
-        below.result()
-    lower = [store.layer(name) for name in layer.lower_layers]
-    await in_thread(_inherit_all, directory, lower, report["implied"], store.owners)
+    _verify_digest(expected=layer.blob.digest, actual=report["digest"])
+    _verify_digest(expected=layer.diff_id, actual=report["diff_id"])
+    if layer.lower_task is not None:
+        await asyncio.wait([layer.lower_task])  # a plain `await` would pass on a cancellation
+        layer.lower_task.result()
+    lower_paths = [store.layer(name) for name in layer.lower_layers]
+    await in_thread(inherit_metadata, staging.path, lower_paths, report["implied"], store.owners)
 
 
-async def _ensure_layer(
-    store: Store, name: str, fill: Callable[[Path, int], Awaitable[None]], locks: ExitStack
-) -> None:
+def _verify_digest(*, expected: str, actual: str) -> None:
+    """Compare digests, unless only a name is known, as in an archive of `docker save`."""
+    if expected.startswith("sha256:") and expected != actual:
+        raise ImageError(f"layer {expected} has the wrong digest {actual}")
+
+
+async def _ensure_layer(store: Store, name: str, fill: Fill, locks: ExitStack) -> None:
     """Lock an intact layer, or `fill` its locked staging directory and commit it."""
-    # The thread stores its lock itself: a cancelled `in_thread` drops its result.
-    pending: list[tuple[Path, int]] = []
-
-    def hold_or_begin() -> bool:
-        if (lock := store.hold(name)) is not None:
-            locks.callback(os.close, lock)
-            if store.layers.check(name, lock):
-                return True
-        if started := store.layers.begin(name):
-            pending.append(started)
-        return bool(pending)
-
-    def finish() -> None:
-        store.layers.finish(name, pending[0][1])
-        locks.callback(os.close, pending.pop()[1])
-
+    claim = _LayerClaim(store, name, locks)
     try:
-        while not await in_thread(hold_or_begin):  # noqa: ASYNC110 - another process has it
+        while not await in_thread(claim.acquire):  # noqa: ASYNC110 - another process has it
             await asyncio.sleep(POLL_INTERVAL_S)
-        if not pending:
-            return
-        await fill(*pending[0])
-        await in_thread(finish)
+        if claim.staging is not None:
+            await fill(claim.staging)
+            await in_thread(claim.commit)
     finally:
-        if pending:
-            await in_thread(store.layers.abandon, *pending[0])
+        if claim.staging is not None:
+            await in_thread(store.layers.abandon, claim.staging)
 
 
-async def unpack(
-    directory: Path,
-    lock: int,
-    tar: AsyncGenerator[bytes, None],
-    owners: OwnerKeeping,
-    prefix: str = "",
-) -> dict[str, Any]:
-    """Unpack a layer while it arrives; return the unpacker's report. `prefix` is for errors.
+class _LayerClaim:
+    """The lock on a layer, or on its staging directory.
 
-    The child process inherits the lock, so no new attempt starts while it still writes.
+    The methods store a lock instead of returning it, as a cancelled `in_thread` drops its result.
     """
-    bytes_max = shutil.disk_usage(directory).free - FREE_BYTES_MIN
-    parent_socket, child_socket = socket.socketpair()
-    parent_socket.setblocking(False)
-    with parent_socket:
-        with child_socket:
-            child = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-I", "-S", "-c", UNPACK, str(directory), str(bytes_max)),
-                "records" if owners.are_recorded else "",
-                *_packages(),
-                stdin=child_socket.fileno(),
-                stdout=asyncio.subprocess.PIPE,
-                pass_fds=(lock,),
-            )
-        assert child.stdout is not None
-        try:
-            with suppress(ConnectionError):  # the child has exited and reports why
-                async with aclosing(tar) as chunks:
-                    async for chunk in chunks:
-                        await asyncio.get_running_loop().sock_sendall(parent_socket, chunk)
-            parent_socket.shutdown(socket.SHUT_WR)
-            output = (await child.stdout.read()).decode()
-            code = await child.wait()
-        finally:
-            if child.returncode is None:
-                child.kill()
-                await child.wait()
-    if code != 0:
-        raise ImageError(prefix + (output or f"unpacking it ended with {code}"))
-    return dict(json.loads(output))
 
+    def __init__(self, store: Store, name: str, locks: ExitStack) -> None:
+        self._store = store
+        self._name = name
+        self._locks = locks
+        self.staging: Staging | None = None
 
-@cache
-def _packages() -> tuple[str, ...]:
-    """Return the import paths of PACKAGES, which `python -S` lacks."""
-    paths = []
-    for name in PACKAGES:
-        with suppress(ModuleNotFoundError):
-            spec = find_spec(name)
-            if spec is not None and spec.origin is not None:
-                paths.append(str(Path(spec.origin).parents[name.count(".") + 1]))
-    return tuple(dict.fromkeys(paths))
+    def acquire(self) -> bool:
+        """Lock the intact layer, or else its staging directory; False if that is taken."""
+        lock = self._store.hold(self._name)
+        if lock is not None:
+            self._locks.callback(os.close, lock)
+            if self._store.layers.check(self._name, lock):
+                return True
+        self.staging = self._store.layers.begin(self._name)
+        return self.staging is not None
 
-
-def _inherit_all(
-    top: Path, below: Sequence[Path], implied: Sequence[str], owners: OwnerKeeping
-) -> None:
-    """Copy owner and mode from lower layers to a layer's implicit directories.
-
-    Otherwise /tmp, for example, would be writable only by root.
-    """
-    for path in implied:
-        for lower in below:
-            if _inherit(top, lower, path.split("/")[1:], owners):
-                break
-
-
-def _inherit(top: Path, lower: Path, parts: Sequence[str], owners: OwnerKeeping) -> bool:
-    """Copy one directory's owner and mode, following no symlinks; False if `lower` lacks it."""
-    opened: list[int] = []
-    try:
-        opened += [os.open(lower, DIRECTORY_FLAGS), os.open(top, DIRECTORY_FLAGS)]
-        for part in parts:
-            opened += [os.open(part, DIRECTORY_FLAGS, dir_fd=each) for each in opened[-2:]]
-        parent_stat = os.fstat(opened[-2])
-        with suppress(PermissionError):  # rootless, all files may have the same owner
-            os.fchown(opened[-1], parent_stat.st_uid, parent_stat.st_gid)
-        os.fchmod(opened[-1], stat.S_IMODE(parent_stat.st_mode))
-        if owners.are_recorded and (
-            record := ownership_records.read(opened[-2], parent_stat.st_mode)
-        ):
-            ownership_records.write(opened[-1], record)
-    except OSError:
-        return False
-    finally:
-        for each in opened:
-            os.close(each)
-    return True
+    def commit(self) -> None:
+        """Make the staging directory the layer, whose lock it keeps."""
+        assert self.staging is not None
+        self._store.layers.finish(self._name, self.staging.lock)
+        self._locks.callback(os.close, self.staging.lock)
+        self.staging = None

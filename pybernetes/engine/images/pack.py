@@ -8,6 +8,8 @@ from pathlib import Path
 from tarfile import TarInfo
 from typing import Final
 
+from pybernetes.linux.xattrs import OVERLAY_XATTRS
+
 from ..host import recorded_stream, tree_reader, tree_stream
 from ..host.owner_keeping import OwnerKeeping
 from ..layer_stack import OPAQUE_MARKER
@@ -17,7 +19,6 @@ from .tar_format import (
     ENCODING,
     ENCODING_ERRORS,
     END_OF_ARCHIVE,
-    OVERLAY_XATTRS,
     PAX_XATTR,
     encode_header,
     padding,

@@ -2,6 +2,9 @@
 
 They reveal files that were deleted, added, truncated or rewritten, without reading any content.
 A seal is the same for every user who can compute it, inside or outside a user namespace.
+
+Root also *mirrors* a layer while sealing it: each overlay xattr is set under both of its prefixes,
+so that every kind of container sees the same files as deleted.
 """
 
 import errno
@@ -12,28 +15,27 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pybernetes.linux.files import DIRECTORY_FLAGS
-from pybernetes.linux.xattrs import xattr_names
+from pybernetes.linux.xattrs import OVERLAY_XATTRS, xattr_names
 
-OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
-"""Root's overlays read the first; other overlays and the tracer read the second."""
-OPAQUE = "user.overlay.opaque"
-"""A copy without xattrs loses it, and the files that the image has deleted would come back."""
+USER_OPAQUE_XATTR = "user.overlay.opaque"
+"""If a copy of the store loses this xattr, files that the image has deleted come back."""
 LISTABLE = stat.S_IRUSR | stat.S_IXUSR
+NS_PER_S = 10**9
 
 
 class Seal(NamedTuple):
-    """What a layer had when it was unpacked."""
+    """What a layer had when it was unpacked. It is stored as a JSON array, in this order."""
 
     digest: str
     entries: int
     is_mirrored: bool
-    """Whether its opaque directories and whiteouts are marked with both OVERLAY_XATTRS."""
+    """Whether the opaque directories and whiteouts are marked with both OVERLAY_XATTRS."""
     opaque: int
-    """The number of its directories that have OPAQUE, which only `mirror` may raise."""
+    """The number of directories with USER_OPAQUE_XATTR, which only mirroring may raise."""
 
-    def matches(self, found: "Seal") -> bool:
+    def matches(self, current: "Seal") -> bool:
         """Return whether a layer is still as it was sealed."""
-        return found.digest == self.digest and found.opaque >= self.opaque
+        return current.digest == self.digest and current.opaque >= self.opaque
 
 
 def compute(layer: int, *, mirror: bool = False) -> Seal:
@@ -41,50 +43,68 @@ def compute(layer: int, *, mirror: bool = False) -> Seal:
 
     `mirror` needs CAP_SYS_ADMIN.
     """
-    digest, entries, opaque = hashlib.sha256(), 0, 0
-    pending = ["./"]  # entries, and directories that stand for theirs, in reverse order
+    digest = hashlib.sha256()
+    entry_count = 0
+    opaque_count = 0
+    # A stack of descriptions to hash, and of directories to list, which end with a slash.
+    # Stored seals depend on its order. Recursion would fail on a deep layer.
+    pending = ["./"]
     while pending:
-        if not (path := pending.pop()).endswith("/"):
-            digest.update(os.fsencode(path))
-            entries += 1
+        item = pending.pop()
+        if not item.endswith("/"):
+            digest.update(os.fsencode(item))
+            entry_count += 1
             continue
         try:
-            directory = os.open(path[:-1], DIRECTORY_FLAGS, dir_fd=layer)
+            directory = os.open(item.removesuffix("/"), DIRECTORY_FLAGS, dir_fd=layer)
         except OSError as error:
             if error.errno != errno.ENAMETOOLONG:
                 raise
             continue
         try:
-            pending += sorted((path + each for each in _entries(directory, mirror)), reverse=True)
-            opaque += OPAQUE in xattr_names(directory)
+            children = [item + child for child in _scan_directory(directory, mirror=mirror)]
+            pending += sorted(children, reverse=True)
+            if USER_OPAQUE_XATTR in xattr_names(directory):
+                opaque_count += 1
         finally:
             os.close(directory)
-    return Seal(digest.hexdigest(), entries, mirror, opaque)
+    return Seal(
+        digest=digest.hexdigest(), entries=entry_count, is_mirrored=mirror, opaque=opaque_count
+    )
 
 
-def _entries(directory: int, mirror: bool) -> Iterator[str]:
-    """Yield the entries of a directory, and `NAME/` for each one in it that its owner can list."""
-    has_xattr_whiteouts = mirror and _mirror(directory, "opaque") == b"x"
-    with os.scandir(directory) as listing:
-        for name, each in ((x.name, x.stat(follow_symlinks=False)) for x in listing):
-            if has_xattr_whiteouts and stat.S_ISREG(each.st_mode):
-                _mirror(f"/proc/self/fd/{directory}/{name}", "whiteout")
-            has_data = stat.S_ISREG(each.st_mode) and each.st_size
-            data = f"{each.st_size} {each.st_mtime_ns // 10**9}" if has_data else ""
-            # the tracer makes files readable for their owner
-            yield f"{name}\0{each.st_mode | stat.S_IRUSR} {data}\0"
-            if stat.S_ISDIR(each.st_mode) and each.st_mode & LISTABLE == LISTABLE:
-                yield f"{name}/"
+def _scan_directory(directory: int, *, mirror: bool) -> Iterator[str]:
+    """Yield each entry's description, and `NAME/` for a subdirectory that its owner can list."""
+    has_xattr_whiteouts = False
+    if mirror:  # with the value "x", overlayfs looks for whiteouts among the regular files
+        has_xattr_whiteouts = _mirror(directory, "opaque") == b"x"
+    with os.scandir(directory) as entries:
+        for entry in entries:
+            info = entry.stat(follow_symlinks=False)
+            if has_xattr_whiteouts and stat.S_ISREG(info.st_mode):
+                _mirror(f"/proc/self/fd/{directory}/{entry.name}", "whiteout")
+            yield _describe(entry.name, info)
+            if stat.S_ISDIR(info.st_mode) and info.st_mode & LISTABLE == LISTABLE:
+                yield f"{entry.name}/"
+
+
+def _describe(name: str, info: os.stat_result) -> str:
+    mode = info.st_mode | stat.S_IRUSR  # the tracer makes files readable for their owner
+    size_and_time = ""
+    if stat.S_ISREG(info.st_mode) and info.st_size:
+        size_and_time = f"{info.st_size} {info.st_mtime_ns // NS_PER_S}"
+    return f"{name}\0{mode} {size_and_time}\0"
 
 
 def _mirror(file: int | str, name: str) -> bytes:
     """Give a file both variants of an overlay xattr if it has one; return the value."""
     present = xattr_names(file)
-    for source, target in (OVERLAY_XATTRS, OVERLAY_XATTRS[::-1]):
-        if source + name in present:
-            value = os.getxattr(file, source + name)
+    trusted, user = (prefix + name for prefix in OVERLAY_XATTRS)
+    for source, target in ((trusted, user), (user, trusted)):
+        if source in present:
+            value = os.getxattr(file, source)
             try:
-                os.setxattr(file, target + name, value)
+                os.setxattr(file, target, value)
             except OSError as error:
                 if error.errno != errno.ENOTSUP:  # as for `user` xattrs on an older tmpfs
                     raise

@@ -17,8 +17,6 @@ ENCODING_ERRORS = "surrogateescape"
 END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 PAX_XATTR = "SCHILY.xattr."
 """The prefix of the PAX headers that hold extended attributes."""
-OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
-"""The prefixes of the xattrs that overlayfs trusts; a layer must not set them."""
 MAGIC_BYTES = 4
 GZIP_MAGIC = b"\x1f\x8b"
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"

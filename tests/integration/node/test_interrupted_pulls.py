@@ -12,7 +12,14 @@ import pytest
 from pybernetes.engine.core.references import parse
 from pybernetes.engine.host import directory_locks
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
-from pybernetes.engine.images import add, layer_store, layers, store
+from pybernetes.engine.images import (
+    add,
+    implied_directories,
+    layer_store,
+    layers,
+    store,
+    unpack_client,
+)
 from pybernetes.engine.images.pull import Puller
 from pybernetes.engine.images.store import StoredImage, UnpackingStore
 from tests.support.image_layers import Entry, image, layer
@@ -22,7 +29,8 @@ from tests.support.interruptions import cancelled_at, changes_of, killed_at
 pytestmark = [pytest.mark.invariant, pytest.mark.needs("root")]
 
 LAYERS = (layer(Entry("one/file", b"1")), layer(Entry("one/two/file", b"2")))
-FILES = [Path(module.__file__) for module in (store, layer_store, layers, directory_locks, add)]
+MODULES = (store, layer_store, layers, unpack_client, implied_directories, directory_locks, add)
+FILES = [Path(module.__file__) for module in MODULES]
 CONCURRENCY = 8
 
 

@@ -14,8 +14,8 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.engine.host import tree_stream
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.host.tree_stream import FileChunk, FileHeader
-from pybernetes.engine.images.layers import UNPACK
 from pybernetes.engine.images.pack import pack_layer
+from pybernetes.engine.images.unpack_client import UNPACK
 from pybernetes.operations.backup import parts
 
 NAMES = (b"a", b"-rf", b"two words", b"new\nline", b"\xff\xfe", b"x" * 255, "é".encode(), b"...")
