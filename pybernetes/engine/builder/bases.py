@@ -102,7 +102,7 @@ class BaseImages:
     async def _lock_layers(self, image: StoredImage) -> bool:
         """Lock an image's layers; return False if one is missing or damaged."""
         try:
-            is_complete = await in_thread(self._store.hold_all, image, self._locks)
+            is_complete = await in_thread(self._store.lock_layers, image, self._locks)
         except DamagedImage:
             return False
         if is_complete:

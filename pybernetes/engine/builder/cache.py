@@ -92,7 +92,7 @@ class BuildCache:
         if not record:
             return None
         step = CachedStep.parse(record)
-        lock = self.base_images.hold(step.layer)
+        lock = self.base_images.lock_layer(step.layer)
         if lock is None:
             return None
         locks.callback(os.close, lock)

@@ -9,9 +9,9 @@
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
 - `builds/`: the build cache (`builder/cache.py`), whose layers expire like those of no cluster
 
-A layer's life: `begin` gives it a staging directory, `finish` seals it and moves it into place, and
-`flush` lets it survive a reboot. `sweep`, or a failed `check`, discards it: one rename takes it back
-to `making/`, where its files are removed. So `layers/` never has a partial layer.
+A layer's life: `begin` gives it a staging directory, `finish` seals it and moves it into place,
+and `flush` lets it survive a reboot. `sweep`, or a failed `check`, discards it: one rename takes it
+back to `making/`, where its files are removed. So `layers/` never has a partial layer.
 
 Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
 requires an exclusive lock. There are no reference counts that a crash could corrupt.

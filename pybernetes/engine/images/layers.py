@@ -233,7 +233,7 @@ class _LayerClaim:
 
     def acquire(self) -> bool:
         """Lock the intact layer, or else its staging directory; False if that is taken."""
-        lock = self._store.hold(self._name)
+        lock = self._store.lock_layer(self._name)
         if lock is not None:
             self._locks.callback(os.close, lock)
             if self._store.layers.check(self._name, lock):

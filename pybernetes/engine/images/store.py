@@ -2,7 +2,10 @@
 
 - `images/ID.json`: an image's config and layers
 - `names/HASH.json`: maps a name to an image, with the credentials that pulled it
-- `shared`: the path of the `LayerStore` that it shares; without it, this directory is its own
+- `shared`: the path of the cluster's `LayerStore`; without this file, the layers are kept here
+
+An image exists only while its record and all its layers do. It stays as long as it has a name or a
+container. Every change to the records holds the exclusive lock of the `LayerStore`.
 """
 
 import errno
@@ -13,7 +16,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, NotRequired, TypedDict, cast
 
 from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.primitives.dataclass import dataclass
@@ -25,7 +28,8 @@ from ..host.owner_keeping import OwnerKeeping
 from . import location
 from .layer_store import LayerStore, kind, records
 
-OWNERS = "-owners"
+OWNERS_SUFFIX = "-owners"
+"""Ends the name of a rootless cluster's layer whose files have their real owners."""
 EMPTY_LAYER = "empty"
 """The placeholder layer for an image without layers: overlayfs needs at least one."""
 
@@ -70,9 +74,20 @@ class ImageEntry:
     """Whether one of its names came from an archive, so that it cannot be pulled again."""
 
 
+class _NameRecord(TypedDict):
+    """A file in `names/`. Older releases wrote fewer fields."""
+
+    name: str
+    id: str
+    digest: NotRequired[str]
+    keys: NotRequired[list[str]]
+    implied: NotRequired[bool]
+    """Whether the name is a digest that only came with a tag, and so does not keep the image."""
+
+
 def has_owners(layer: str) -> bool:
     """Return whether the files of a rootless cluster's layer have kept their owners."""
-    return layer.endswith(OWNERS)
+    return layer.endswith(OWNERS_SUFFIX)
 
 
 class Store:
@@ -91,7 +106,9 @@ class Store:
         self.path.chmod(0o700)
         with directory_locks.locked(self.path / "images", directory_locks.EXCLUSIVE, wait=True):
             chosen = self._chosen()
-            shared = location.for_new_cluster(self.path) if may_share and not chosen else None
+            shared = None
+            if may_share and not chosen:
+                shared = location.for_new_cluster(self.path)
             self.layers = chosen or LayerStore(shared or self.path, is_shared=shared is not None)
             self.layers.open()
             if shared is not None:
@@ -100,7 +117,7 @@ class Store:
             self._keep_layers()
 
     def _keep_layers(self) -> None:
-        """Keep the layers of its images in a shared store. The caller holds the store's lock."""
+        """Make a shared store keep this cluster's layers. The caller holds that store's lock."""
         if not self._is_cache:
             self.layers.register(self.path / "images")
 
@@ -116,74 +133,94 @@ class Store:
 
     def find(self, name: str) -> StoredImage | None:
         """Look up an image by fully qualified name or ID."""
-        entry = {"id": name} if name.startswith("sha256:") else read_record(self._name(name))
-        record = read_record(self._image(entry["id"])) if entry else None
-        if not (entry and record and all(self.layer(x).exists() for x in record["layers"])):
+        if name.startswith("sha256:"):
+            return self._read_image(_NameRecord(name=name, id=name))
+        name_record = self._read_name(name)
+        return self._read_image(name_record) if name_record else None
+
+    def _read_name(self, name: str) -> _NameRecord | None:
+        record = read_record(self._name_path(name))
+        return cast(_NameRecord, record) if record else None
+
+    def _read_image(self, name_record: _NameRecord) -> StoredImage | None:
+        record = read_record(self._image_path(name_record["id"]))
+        if not record or not all(self.layer(layer).exists() for layer in record["layers"]):
             return None
         return StoredImage(
-            id=entry["id"],
+            id=name_record["id"],
             layers=tuple(record["layers"]),
             size_bytes=record["size"],
             document=record["document"],
-            digest=entry.get("digest", ""),
-            keys=tuple(entry.get("keys", ("",))),
+            digest=name_record.get("digest", ""),
+            keys=tuple(name_record.get("keys", [""])),
         )
 
     def find_intact(self, name: str) -> StoredImage | None:
         """Like `find`, but check the image's layers; this may be slow."""
         with suppress(DamagedImage), ExitStack() as locks:
-            if (image := self.find(name)) and self.hold_all(image, locks):
+            if (image := self.find(name)) and self.lock_layers(image, locks):
                 return image
         return None
 
     def images(self) -> Iterator[ImageEntry]:
         """Yield every image."""
-        names = self._names()
-        for id in self._ids():
-            image, entries = self.find(id), names.get(id, ())
-            with suppress(FileNotFoundError):
-                used_at = datetime.fromtimestamp(self._image(id).stat().st_mtime, UTC)
-                if image is not None:
-                    is_loaded = any(not each.get("digest") for each in entries)
-                    sorted_names = tuple(sorted(each["name"] for each in entries))
-                    yield ImageEntry(image, sorted_names, used_at, is_loaded)
+        names_by_image = self._names_by_image()
+        for image_id in self._image_ids():
+            image = self.find(image_id)
+            if image is None:
+                continue
+            try:
+                used_at_s = self._image_path(image_id).stat().st_mtime
+            except FileNotFoundError:  # another process has just removed the image
+                continue
+            name_records = names_by_image.get(image_id, [])
+            yield ImageEntry(
+                image,
+                names=tuple(sorted(record["name"] for record in name_records)),
+                used_at=datetime.fromtimestamp(used_at_s, UTC),
+                is_loaded=any(not record.get("digest") for record in name_records),
+            )
 
     def add(self, image: StoredImage) -> None:
         """Record an image whose layers are present and locked. Tag it before unlocking them."""
         record = {"layers": [*image.layers], "size": image.size_bytes, "document": image.document}
         with self.layers.exclusive():
             self._keep_layers()
-            _write(self._image(image.id), record)
+            _write_record(self._image_path(image.id), record)
         self.use(image)
 
     def tag(self, image: StoredImage, names: Iterable[str]) -> None:
-        """Point these fully qualified names at an image, replacing earlier targets.
-
-        A digest that comes with a tag is implied: it does not keep the image once the tag moves.
-        """
+        """Point these fully qualified names at an image, replacing earlier targets."""
         names = list(names)
-        has_tag = any("@" not in each for each in names)
+        has_tag = any("@" not in name for name in names)
         with self.layers.exclusive():
             for name in names:
-                content = {"name": name, "id": image.id, "digest": image.digest}
-                before, keys = read_record(self._name(name)) or {}, set(image.keys)
-                is_implied = has_tag and "@" in name
-                if content.items() <= before.items():
-                    keys |= set(before.get("keys", ()))
-                    is_implied &= before.get("implied", True)
-                _write(self._name(name), {**content, "keys": sorted(keys), "implied": is_implied})
+                self._write_name(name, image, is_implied=has_tag and "@" in name)
+
+    def _write_name(self, name: str, image: StoredImage, *, is_implied: bool) -> None:
+        keys = set(image.keys)
+        earlier = self._read_name(name)
+        if earlier and earlier.get("id") == image.id and earlier.get("digest") == image.digest:
+            # Earlier pulls still count: their credentials, and a request for the digest itself.
+            keys.update(earlier.get("keys", []))
+            is_implied = is_implied and earlier.get("implied", True)
+        record = _NameRecord(
+            name=name, id=image.id, digest=image.digest, keys=sorted(keys), implied=is_implied
+        )
+        _write_record(self._name_path(name), record)
 
     def untag(self, names: Iterable[str]) -> None:
         """Remove fully qualified names."""
         with self.layers.exclusive():
             for name in names:
-                self._name(name).unlink(missing_ok=True)
+                self._name_path(name).unlink(missing_ok=True)
 
     def flush(self) -> None:
         """Flush all new images to disk; this may be slow."""
         directories = [self.path / "images", self.path / "names"]
         with suppress(FileNotFoundError):  # the store was removed meanwhile
-            if not (files := [path for each in directories for path in each.iterdir()]):
+            files = [path for directory in directories for path in directory.iterdir()]
+            if not files:
                 return
             self.layers.flush()
             for path in (*files, self.path / "shared"):
@@ -195,26 +232,29 @@ class Store:
     def use(self, image: StoredImage) -> None:
         """Update an image's time of last use."""
         with suppress(FileNotFoundError):
-            os.utime(self._image(image.id))
+            os.utime(self._image_path(image.id))
         for layer in image.layers:
             self.layers.use(layer)
 
-    def remove(self, id: str) -> bool:
+    def remove(self, image_id: str) -> bool:
         """Remove an image and its unshared layers; return False if a container uses it."""
         with self.layers.exclusive():
-            released = self._forget(id, self._names().get(id, ()))
-        if released is not None:
-            self.layers.sweep(released)
-        return released is not None
+            name_records = self._names_by_image().get(image_id, [])
+            released = self._forget(image_id, name_records)
+        if released is None:
+            return False
+        self.layers.sweep(released)
+        return True
 
     def remove_nameless(self) -> None:
         """Remove the images that have neither a name nor a container; this may be slow."""
         released: list[str] = []
         with self.layers.exclusive():
-            names = self._names()
-            for id in self._ids():
-                if all(each.get("implied") for each in names.get(id, ())):
-                    released += self._forget(id, names.get(id, ())) or ()
+            names_by_image = self._names_by_image()
+            for image_id in self._image_ids():
+                name_records = names_by_image.get(image_id, [])
+                if all(record.get("implied") for record in name_records):
+                    released += self._forget(image_id, name_records) or []
         if released:
             self.layers.sweep(released)
 
@@ -230,40 +270,43 @@ class Store:
 
     def remove_incomplete(self) -> None:
         """Forget the damaged images, since they keep their other layers; this may be slow."""
-        for id in self._ids():
-            self.find_intact(id)
+        for image_id in self._image_ids():
+            self.find_intact(image_id)  # discards a damaged layer
         self.forget_incomplete()
 
     def forget_incomplete(self) -> None:
         """Forget the images that have lost a layer."""
         with self.layers.exclusive():
-            names = self._names()
-            for id in self._ids():
-                if self.find(id) is None:
-                    self._forget(id, names.get(id, ()))
+            names_by_image = self._names_by_image()
+            for image_id in self._image_ids():
+                if self.find(image_id) is None:
+                    self._forget(image_id, names_by_image.get(image_id, []))
 
-    def _forget(self, id: str, names: Collection[Mapping[str, Any]]) -> list[str] | None:
+    def _forget(self, image_id: str, name_records: Collection[_NameRecord]) -> list[str] | None:
         """Remove an image's records and return its layers; None if it is in use."""
-        layers: list[str] = (read_record(self._image(id)) or {}).get("layers", [])
-        if layers and self.layer(layers[0]).exists():
-            with directory_locks.locked(
-                self.layer(layers[0]), directory_locks.EXCLUSIVE
-            ) as descriptor:
-                if descriptor is None:
-                    return None
-        for each in names:
-            self._name(each["name"]).unlink(missing_ok=True)
-        self._image(id).unlink(missing_ok=True)
+        record = read_record(self._image_path(image_id)) or {}
+        layers: list[str] = record.get("layers", [])
+        if layers and self._is_in_use(layers[0]):  # lower layers may serve other images too
+            return None
+        for name_record in name_records:
+            self._name_path(name_record["name"]).unlink(missing_ok=True)
+        self._image_path(image_id).unlink(missing_ok=True)
         return layers
 
-    def _ids(self) -> list[str]:
-        return sorted(f"sha256:{each.stem}" for each in (self.path / "images").glob("*.json"))
+    def _is_in_use(self, layer: str) -> bool:
+        if not self.layer(layer).exists():
+            return False
+        with directory_locks.locked(self.layer(layer), directory_locks.EXCLUSIVE) as lock:
+            return lock is None
 
-    def _names(self) -> dict[str, list[dict[str, Any]]]:
+    def _image_ids(self) -> list[str]:
+        return sorted(f"sha256:{path.stem}" for path in (self.path / "images").glob("*.json"))
+
+    def _names_by_image(self) -> dict[str, list[_NameRecord]]:
         """Return the records of all names, by image ID."""
-        names: dict[str, list[dict[str, Any]]] = {}
-        for entry in records(self.path / "names"):
-            names.setdefault(entry["id"], []).append(entry)
+        names: dict[str, list[_NameRecord]] = {}
+        for record in records(self.path / "names"):
+            names.setdefault(record["id"], []).append(cast(_NameRecord, record))
         return names
 
     # --- layers -------------------------------------------------------------------------------
@@ -272,17 +315,17 @@ class Store:
         """Return a layer's directory, whether or not it exists."""
         return self.layers.layer(name)
 
-    def hold(self, layer: str) -> int | None:
+    def lock_layer(self, layer: str) -> int | None:
         """Take a shared lock on a layer and return its descriptor; None if it is missing."""
         return directory_locks.lock(self.layer(layer), directory_locks.SHARED, wait=True)
 
-    def hold_all(self, image: StoredImage, locks: ExitStack, *, check: bool = True) -> bool:
+    def lock_layers(self, image: StoredImage, locks: ExitStack, *, check: bool = True) -> bool:
         """Lock an image's layers until `locks` is closed; False if one is missing.
 
         `check` may be slow, and raises DamagedImage.
         """
         for layer in image.layers:
-            descriptor = self.hold(layer)
+            descriptor = self.lock_layer(layer)
             if descriptor is None:
                 return False
             locks.callback(os.close, descriptor)
@@ -290,11 +333,12 @@ class Store:
                 raise DamagedImage(self.layer(layer))
         return True
 
-    def _image(self, id: str) -> Path:
-        return self.path / "images" / f"{id.partition(':')[2]}.json"
+    def _image_path(self, image_id: str) -> Path:
+        _algorithm, _, hex_digest = image_id.partition(":")
+        return self.path / "images" / f"{hex_digest}.json"
 
-    def _name(self, name: str) -> Path:
-        """Return the record of a name, hashed because names may exceed the file name limit."""
+    def _name_path(self, name: str) -> Path:
+        """Return the path of a name's record. A name itself may be too long for a file name."""
         return self.path / "names" / f"{hashlib.sha256(name.encode()).hexdigest()}.json"
 
 
@@ -309,21 +353,25 @@ class UnpackingStore(Store):
 
     def layer_name(self, chain: str) -> str:
         """Return the name of a layer that this process unpacks."""
-        suffix = OWNERS if user_namespace.has_subordinate_ids() else ""
-        return kind(self.owners) + chain[1:] + suffix
+        suffix = OWNERS_SUFFIX if user_namespace.has_subordinate_ids() else ""
+        return kind(self.owners) + chain[1:] + suffix  # the kind replaces the first character
 
     def is_outdated(self, layer: str) -> bool:
         """Return whether this process would unpack a layer differently."""
-        return layer not in (EMPTY_LAYER, self.layer_name(layer.removesuffix(OWNERS)))
+        current_name = self.layer_name(layer.removesuffix(OWNERS_SUFFIX))
+        return layer not in (EMPTY_LAYER, current_name)
 
     def reuse(self, image: StoredImage, locks: ExitStack) -> bool:
         """Lock the layers of a new image, if they are intact and of this process's kind."""
-        with suppress(DamagedImage):
-            return image.layers[0].startswith(kind(self.owners)) and self.hold_all(image, locks)
-        return False
+        if not image.layers[0].startswith(kind(self.owners)):
+            return False
+        try:
+            return self.lock_layers(image, locks)
+        except DamagedImage:
+            return False
 
 
-def _write(path: Path, record: Mapping[str, Any]) -> None:
+def _write_record(path: Path, record: Mapping[str, Any]) -> None:
     """Replace a record unless it is unchanged: a power failure could empty the new file."""
     if read_record(path) != record:
         replace_file(path, json.dumps(record).encode(), fsync=False)

@@ -20,7 +20,13 @@ from pybernetes.engine.host import privileges, user_namespace
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS, detect_owner_keeping
 from pybernetes.engine.images import layer_store, layers
 from pybernetes.engine.images.pack import pack_layer
-from pybernetes.engine.images.store import OWNERS, Store, StoredImage, UnpackingStore, has_owners
+from pybernetes.engine.images.store import (
+    OWNERS_SUFFIX,
+    Store,
+    StoredImage,
+    UnpackingStore,
+    has_owners,
+)
 from pybernetes.primitives.batches import batches
 
 from . import parts
@@ -36,7 +42,7 @@ class Layer(msgspec.Struct, frozen=True):
     """A packed layer."""
 
     chain: Annotated[str, msgspec.Meta(pattern=r"\A\w+\Z")]
-    """Its name in the store from which it was packed, without OWNERS."""
+    """Its name in the store from which it was packed, without OWNERS_SUFFIX."""
     number: int
     diff_id: Digest
 
@@ -63,7 +69,7 @@ def pack(data_dir: Path) -> None:
         found = {name: each for name in entry.names if (each := store.find(name))}
         names = {name: (it.digest, it.keys) for name, it in found.items() if it.id == image.id}
         with ExitStack() as locks:
-            if not (names and store.hold_all(image, locks)):  # or it was replaced meanwhile
+            if not (names and store.lock_layers(image, locks)):  # or it was replaced meanwhile
                 continue
             for name in image.layers:
                 if name not in packed:
@@ -96,7 +102,7 @@ def _pack_layer(directory: Path, number: int) -> Layer:
             yield content
 
     parts.emit(f"layer-{number}", contents())
-    return Layer(directory.name.removesuffix(OWNERS), number, f"sha256:{digest.hexdigest()}")
+    return Layer(directory.name.removesuffix(OWNERS_SUFFIX), number, f"sha256:{digest.hexdigest()}")
 
 
 def unpack(data_dir: Path, source: parts.Source) -> None:
@@ -107,7 +113,9 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
     try:
         for image in images:
             if image.has_owners and user_namespace.host_ids() != ON_HOST:
-                user_namespace.record_entry(ON_HOST)  # from now on, layers are named with OWNERS
+                user_namespace.record_entry(
+                    ON_HOST
+                )  # from now on, layers are named with OWNERS_SUFFIX
             elif image.has_owners and not store.owners.are_recorded:
                 store = UnpackingStore(store.path, detect_owner_keeping())
             asyncio.run(_add(store, image, source))
@@ -127,7 +135,7 @@ async def _add(store: UnpackingStore, saved: Image, source: parts.Source) -> Non
         id=saved.id, layers=(), size_bytes=saved.size_bytes, document=saved.document
     )
     with ExitStack() as locks:
-        for suffix in (OWNERS, ""):
+        for suffix in (OWNERS_SUFFIX, ""):
             image = replace(image, layers=tuple(x.chain + suffix for x in reversed(saved.layers)))
             loses_owners = saved.has_owners and user_namespace.has_subordinate_ids() and not suffix
             if not loses_owners and store.reuse(image, locks):

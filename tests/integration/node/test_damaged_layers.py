@@ -117,7 +117,7 @@ def test_load_repairs_a_damaged_layer_that_is_in_use(
     store = loaded(tmp_path / "one")
     with ExitStack() as locks:
         for each in layers_of(store):
-            locks.callback(os.close, store.hold(each.name))
+            locks.callback(os.close, store.lock_layer(each.name))
         if is_old:
             as_of_0_3_0(store)
         DAMAGE[damage](layers_of(store)[-1])

@@ -418,7 +418,7 @@ async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
     store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
     pulled = await pull(store, registry_.add("app:1", image(BASE)))
-    lock_fd = store.hold(pulled.layers[0])
+    lock_fd = store.lock_layer(pulled.layers[0])
     assert lock_fd is not None
     assert not store.remove(pulled.id)
     store.flush()

@@ -178,11 +178,11 @@ class LocalImages:
             timer = Timer(CHECK_DELAY_S, self._in_background, [partial(self._check, image)])
             timer.daemon = True
             timer.start()
-        return self.store.hold_all(image, locks, check=is_due)
+        return self.store.lock_layers(image, locks, check=is_due)
 
     def _check(self, image: StoredImage) -> None:
         with ExitStack() as locks:
-            self.store.hold_all(image, locks)
+            self.store.lock_layers(image, locks)
 
     def usable(self, config: ContainerConfig) -> StoredImage | None:
         """Return a container's image if it is present and the pod's credentials allow its use."""

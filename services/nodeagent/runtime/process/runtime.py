@@ -135,7 +135,7 @@ class ProcessRuntime(ContainerRuntime):
             for run in PodFiles(self._root / uid).all_runs():
                 self._exits.watch(uid, run)
             for layer in PodFiles(self._root / uid).volume_layers():
-                if (lock := await in_thread(self._images.store.hold, layer)) is not None:
+                if (lock := await in_thread(self._images.store.lock_layer, layer)) is not None:
                     volumes = self._mounted.setdefault(uid, {"": ExitStack()})
                     volumes[""].callback(os.close, lock)  # their names may have moved on
         self._images.settle()
