@@ -15,14 +15,24 @@ from ..host import user_namespace
 VARIABLE = "PYBERNETES_IMAGE_STORE"
 PRIVATE = "private"
 """The value of VARIABLE that keeps a new cluster's layers in its data directory."""
-OVERLAY = 0x794C7630
-LOCAL = (0xEF53, 0x58465342, 0x9123683E, 0x2FC12FC1, 0xF2F52010, 0xCA451A4E, 0x01021994)
-"""ext4, XFS, Btrfs, ZFS, F2FS, bcachefs and tmpfs: they can hold layers, and only this machine
-mounts them. Source: statfs(2).
-"""
+OVERLAYFS = 0x794C7630
+LOCAL_FILE_SYSTEMS = (
+    0xEF53,  # ext4
+    0x58465342,  # XFS
+    0x9123683E,  # Btrfs
+    0x2FC12FC1,  # ZFS
+    0xF2F52010,  # F2FS
+    0xCA451A4E,  # bcachefs
+    0x01021994,  # tmpfs
+)
+"""The types that can hold layers, and that only this machine mounts. Source: statfs(2)."""
 STATFS_WORDS = 32
+"""Room for a struct statfs, whose first word is the type."""
 FREE_BYTES_MIN = 10 * 10**9
-"""What another file system must have free: the user may have moved the cluster for lack of it."""
+"""The free space that a store needs on another disk than its cluster's.
+
+The user may have put the cluster elsewhere because that disk is full.
+"""
 
 
 def configured() -> Path | None:
@@ -31,21 +41,14 @@ def configured() -> Path | None:
     Each user has a subdirectory of VARIABLE, which sudo may pass on: layers record whiteouts and
     owners differently for root. Raises OSError if VARIABLE is invalid.
     """
-    if (value := os.path.expanduser(os.environ.get(VARIABLE, ""))) == PRIVATE:
+    value = os.path.expanduser(os.environ.get(VARIABLE, ""))
+    if not value:
+        return _default_directory()
+    if value == PRIVATE:
         return None
-    if os.path.isabs(value):
-        return Path(os.path.realpath(value), str(user_namespace.host_ids().uid))
-    if value:
+    if not os.path.isabs(value):
         raise OSError(errno.EINVAL, f"must be an absolute path or `{PRIVATE}`", VARIABLE)
-    data = os.environ.get("XDG_DATA_HOME", "")
-    if not os.path.isabs(data):
-        if not os.path.isdir(home := _home()):
-            return None
-        data = os.path.join(home, ".local", "share")
-    directory = Path(os.path.realpath(f"{data}/pybernetes/images"))
-    parent = nearest_existing(directory)  # under `sudo -E` it belongs to another user
-    is_own = parent.is_dir() and parent.stat().st_uid == os.geteuid()
-    return directory if is_own and os.access(parent, os.W_OK) else None
+    return Path(os.path.realpath(value), str(user_namespace.host_ids().uid))
 
 
 def chosen(own: Path) -> Path | None:
@@ -59,18 +62,36 @@ def chosen(own: Path) -> Path | None:
 
 def for_new_cluster(own: Path) -> Path | None:
     """Return where a cluster shares its layers; None if it keeps them in its directory `own`."""
-    if (directory := configured()) is None or os.environ.get(VARIABLE):
+    directory = configured()
+    if directory is None or os.environ.get(VARIABLE):  # an explicit choice is always followed
         return directory
-    kind = _file_system(parent := nearest_existing(directory))
+    parent = nearest_existing(directory)
     if parent.stat().st_dev == nearest_existing(own).stat().st_dev:
         return directory if is_local(parent) else None
-    return directory if kind in LOCAL and shutil.disk_usage(parent).free >= FREE_BYTES_MIN else None
+    if _file_system_type(parent) not in LOCAL_FILE_SYSTEMS:
+        return None
+    has_room = shutil.disk_usage(parent).free >= FREE_BYTES_MIN
+    return directory if has_room else None
 
 
 def for_builds() -> Path | None:
     """Return where builds keep their layers, unless their cluster has a store."""
     directory = configured()
-    return directory and for_new_cluster(directory)
+    return for_new_cluster(directory) if directory else None
+
+
+def _default_directory() -> Path | None:
+    """Return the directory in the user's data home, if this user owns that and may write there."""
+    data_home = os.environ.get("XDG_DATA_HOME", "")
+    if not os.path.isabs(data_home):
+        home = _home()
+        if not os.path.isdir(home):
+            return None
+        data_home = os.path.join(home, ".local", "share")
+    directory = Path(os.path.realpath(f"{data_home}/pybernetes/images"))
+    parent = nearest_existing(directory)  # under `sudo -E` it belongs to another user
+    is_own = parent.is_dir() and parent.stat().st_uid == os.geteuid()
+    return directory if is_own and os.access(parent, os.W_OK) else None
 
 
 def _home() -> str:
@@ -81,15 +102,15 @@ def _home() -> str:
 
 def nearest_existing(path: Path) -> Path:
     """Return the path if it exists, and otherwise its nearest parent that does."""
-    return next(each for each in (path, *path.parents) if os.path.exists(each))
+    return next(candidate for candidate in (path, *path.parents) if os.path.exists(candidate))
 
 
 def is_local(path: Path) -> bool:
     """Return whether a path is on one of the usual file systems that no other machine serves."""
-    return _file_system(path) in (*LOCAL, OVERLAY)
+    return _file_system_type(path) in (*LOCAL_FILE_SYSTEMS, OVERLAYFS)
 
 
-def _file_system(path: Path) -> int:
+def _file_system_type(path: Path) -> int:
     fields = (ctypes.c_ulong * STATFS_WORDS)()
     checked(libc.statfs(os.fsencode(path), fields), path=path)
     return int(fields[0])
