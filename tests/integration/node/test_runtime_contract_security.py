@@ -237,6 +237,19 @@ async def test_user_namespace_maps_root_to_an_unprivileged_host_uid(
     assert (await confined.logs_so_far())[0].split()[2:4] == ["7", "8"]
 
 
+async def test_working_directory_in_another_users_volume_is_on_that_volume(
+    confined: Bench, tmp_path: Path
+) -> None:
+    if not any(handler.user_namespaces for handler in confined.runtime.handlers):
+        pytest.skip("this runtime has no user namespaces")
+    (tmp_path / "volume").mkdir(mode=0o700)
+    os.chown(tmp_path / "volume", 1000, 1000)
+    await confined.sandbox(host_users=False)
+    mounts = [BoundMount(str(tmp_path / "volume"), "/volume")]
+    await confined.run("echo kept >word", mounts=mounts, working_dir="/volume/new")
+    assert (tmp_path / "volume/new/word").read_text() == "kept\n"
+
+
 async def test_container_is_stopped_with_its_stop_signal(confined: Bench) -> None:
     await confined.sandbox()
     script = "trap 'echo interrupted; exit 0' INT; echo ready; while true; do sleep 0.1; done"

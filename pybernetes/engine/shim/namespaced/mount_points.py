@@ -2,9 +2,10 @@
 
 import os
 import stat
+from collections.abc import Sequence
 from contextlib import suppress
 
-from pybernetes.linux.mounting import MS, change, mount, put_mount
+from pybernetes.linux.mounting import MS, change, is_below, mount, put_mount
 
 from ...spec import StartError
 
@@ -14,13 +15,13 @@ HOST_ORIGINALS = "/.machine"
 """Holds the host's directories that `_make_writable` has covered."""
 
 
-def attach(clone: int, target: str) -> None:
+def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> None:
     """Attach a cloned mount, on a new directory or file if the target is missing."""
     target = os.path.realpath(target)
     if stat.S_ISDIR(os.fstat(clone).st_mode):
-        create_directory(target)
+        create_directory(target, keep=keep)
     elif not os.path.lexists(target):
-        create_directory(os.path.dirname(target))
+        create_directory(os.path.dirname(target), keep=keep)
         os.close(os.open(target, os.O_CREAT | os.O_WRONLY, FILE_MODE))
     put_mount(clone, target)
 
@@ -32,12 +33,18 @@ def create_for_kernel(path: str) -> None:
     os.makedirs(path, exist_ok=True)
 
 
-def create_directory(path: str) -> None:
-    """Create a world-readable directory and its parents."""
+def create_directory(path: str, *, keep: Sequence[str] = ()) -> None:
+    """Create a world-readable directory and its parents. Raises OSError.
+
+    A directory of the host that this process may not write to is covered with a tmpfs, unless it is
+    below one of `keep`. In a volume, that would send the container's data to memory.
+    """
     path = os.path.realpath(path)
     try:
         os.makedirs(path, DIRECTORY_MODE, exist_ok=True)
-    except PermissionError:  # rootless, in a directory of the host's root
+    except PermissionError:
+        if is_below(path, *keep):
+            raise
         ancestor = path
         while not os.path.exists(ancestor):
             ancestor = os.path.dirname(ancestor)

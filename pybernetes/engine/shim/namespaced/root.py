@@ -9,7 +9,7 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 
-from pybernetes.linux import mounting, users
+from pybernetes.linux import capabilities, mounting, users
 from pybernetes.linux.mounting import MS
 
 from ...spec import Mount, Spec
@@ -41,6 +41,7 @@ def enter_new_root(spec: Spec) -> None:
         if spec.masked_proc and not spec.privileged:
             kernel_files.mask()
         users.set_owner(spec.first_user)  # new mount points belong to the container's root
+        capabilities.keep_now(capabilities.ALL)  # another owner has cleared those for files
         lay_out(spec, _MountedRoot(volumes, root_parts))
         users.set_owner(0)
 
@@ -52,24 +53,26 @@ class _MountedRoot:
         """`root_parts` are writable mounts that count as a part of the root, not as volumes."""
         self._volumes = volumes
         self._root_parts = root_parts
+        self._mounted: list[str] = []
+        """The resolved targets of the volumes so far."""
 
     def write_file(self, path: str, text: str) -> None:
         mount_points.replace_file(path, text)
 
     def mount(self, mount: Mount) -> None:
-        mount_points.attach(self._volumes[mount], mount.target)
+        mount_points.attach(self._volumes[mount], mount.target, keep=self._mounted)
+        self._mounted.append(os.path.realpath(mount.target))
 
     def add_image_volume(self, path: str) -> None:
-        mount_points.create_directory(path)
+        self.create_directory(path)
         mounting.mount(path, path, flags=MS.BIND | MS.REC)
 
     def create_directory(self, path: str) -> None:
-        mount_points.create_directory(path)
+        mount_points.create_directory(path, keep=self._mounted)
 
     def make_read_only(self) -> None:
         mount_points.remount_read_only("/")
-        volume_targets = [mount.target for mount in self._volumes]
         for path in self._root_parts:
-            is_covered = mounting.is_below(path, *volume_targets) or not os.path.ismount(path)
+            is_covered = mounting.is_below(path, *self._mounted) or not os.path.ismount(path)
             if not is_covered:
                 mount_points.remount_read_only(path)

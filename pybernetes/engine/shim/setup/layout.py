@@ -5,6 +5,7 @@ directs a `RootBuilder`: either real mounts (`namespaced/root.py`), or the trace
 them (`traced/mount_points.py`). Source: runc, prepareRootfs; containerd, WithMounts.
 """
 
+from contextlib import suppress
 from os.path import normpath
 from typing import NamedTuple, Protocol
 
@@ -55,7 +56,10 @@ def lay_out(spec: Spec, root: RootBuilder) -> None:
             root.add_image_volume(mount.target)
         else:
             root.mount(mount)
-    root.create_directory(spec.working_dir or "/")  # after the mounts, as it may be in a volume
+    # The working directory may be in a volume. On NFS that may be closed to root, but open to the
+    # container's user, who tries to enter the directory later.
+    with suppress(PermissionError):
+        root.create_directory(spec.working_dir or "/")
     if spec.read_only_root:
         root.make_read_only()
 
