@@ -14,7 +14,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-OPEN_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+from .files import DIRECTORY_FLAGS
+from .machine import is_gvisor
+
 NFS_OPEN_FILE_PREFIX = ".nfs"
 """NFS renames a deleted file that is still open, and refuses to delete that with EBUSY too."""
 
@@ -46,6 +48,8 @@ def remove_tree(path: str | os.PathLike[str]) -> None:
 
     Raises ForeignMountError at the first mount, and OSError. The removal can then be repeated.
     """
+    if is_gvisor():  # its rmdir reports ENOTEMPTY for the entries that a mount covers
+        require_no_mounts(path)
     removal = _Removal()
     try:
         removal.run(os.fspath(path))
@@ -111,10 +115,10 @@ class _Removal:
 
     def _enter(self, name: str) -> None:
         try:
-            directory = os.open(name, OPEN_FLAGS, dir_fd=self._current)
+            directory = os.open(name, DIRECTORY_FLAGS, dir_fd=self._current)
         except PermissionError:
             os.chmod(name, stat.S_IRWXU, dir_fd=self._current)
-            directory = os.open(name, OPEN_FLAGS, dir_fd=self._current)
+            directory = os.open(name, DIRECTORY_FLAGS, dir_fd=self._current)
         try:
             # Ask again, in case of a mount just before the open. A later one cannot redirect
             # the descriptor.
@@ -132,7 +136,7 @@ class _Removal:
         """Go up from the directory that has been emptied, and remove it."""
         self._name = self._levels.pop().name
         if self._levels:
-            parent = os.open("..", OPEN_FLAGS, dir_fd=self._current)
+            parent = os.open("..", DIRECTORY_FLAGS, dir_fd=self._current)
             self._move_to(parent)
             if not os.path.samestat(os.fstat(parent), self._levels[-1].info):
                 raise OSError(errno.ESTALE, "moved or covered by a mount during its removal")

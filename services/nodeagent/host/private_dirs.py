@@ -36,8 +36,10 @@ def _stop_inheritance(data_dir: Path) -> None:
     """Keep the default ACL and the group of the user's home from containers and volumes."""
     stop_inheritance(data_dir)
     for name in PARENTS_OF_POD_FILES:  # an earlier release may have created them with both
-        if (data_dir / name).is_dir():
-            stop_inheritance(data_dir / name)
+        directory = data_dir / name
+        is_the_users = directory.is_symlink() or os.path.ismount(directory)
+        if directory.is_dir() and not is_the_users and directory.stat().st_uid == os.geteuid():
+            stop_inheritance(directory)
 
 
 def own(config: "Config") -> list[Path]:

@@ -49,8 +49,7 @@ def replay(directory: Path, name: str) -> Replayed:
         raise WrongDirectory(f"{directory} has no store data")
     with temporary_directory(
         prefix=f"{directory.name}.", suffix=".partial", parent=directory.parent
-    ) as scratch:
-        copy = scratch
+    ) as copy:
         for each in (WAL, SNAPSHOTS):
             (copy / each).mkdir()
             for file in (directory / each).glob("*"):  # copytree would hide the errno
@@ -68,7 +67,7 @@ def replay(directory: Path, name: str) -> Replayed:
             for command, _, _ in entries:
                 _apply(state, command)
         except (BrokenSnapshot, CorruptLog, UnknownFormat) as error:
-            raise WrongDirectory(str(error).replace(scratch, str(directory))) from None
+            raise WrongDirectory(str(error).replace(str(copy), str(directory))) from None
     _, index, term = entries[-1] if entries else (b"", head.index, head.term)
     return Replayed(state, term, index, written_s)
 

@@ -1,6 +1,7 @@
 """No deletion enters what the user has mounted below a cluster's data directory."""
 
 import re
+import sys
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from pybernetes.linux import mounting
 from pybernetes.linux.removal import ForeignMountError
 from pybernetes.pytest import Clusters
 from tests.support.data_histories.clusters import Cluster, Refused, user_of
+from tests.support.gvisor import in_gvisor
 from tests.support.image_layers import archive, busybox
 from tests.support.waiting import until
 
@@ -87,3 +89,14 @@ def test_a_test_cluster_with_a_mount_is_taken_from_pytest(tmp_path, share):
     mount_point = Path(re.search(r"mounted on (.*/dataset)", str(refusal.value))[1])
     mounting.unmount(mount_point)
     assert not mount_point.is_relative_to(tmp_path.parent)
+
+
+@pytest.mark.needs("runsc")
+def test_a_mount_that_covers_files_is_not_entered_in_gvisor():
+    remove = "from pybernetes.linux.removal import remove_tree; remove_tree('own/top')"
+    script = f"""
+    cd; mkdir own; mount -t tmpfs none own; mkdir -p own/top/share/covered
+    mount -t tmpfs none own/top/share; echo precious >own/top/share/data
+    {sys.executable} -c "{remove}" 2>&1 | grep -c 'is mounted on'; cat own/top/share/data
+    """
+    assert in_gvisor("sh", "-c", script, as_root=True).split() == ["1", "precious"]
