@@ -107,7 +107,7 @@ def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) ->
             return pipes
         master, peer = make_terminal("/dev/ptmx")
         if spec.mode.has_namespaces:
-            mount_console(peer)
+            mount_console(spec, peer)
         socket.send_fds(shim, [TERMINAL], [master])
         return peer, peer, peer
 

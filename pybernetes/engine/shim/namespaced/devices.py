@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from pybernetes.linux import users
-from pybernetes.linux.mounting import MS, copy_mount, mount, unmount
+from pybernetes.linux.mounting import MS, copy_mount, is_below, mount, unmount
 
 from ...spec import Spec
 from . import mount_points
@@ -89,9 +89,11 @@ def mount_dev(spec: Spec, entries: DevEntries) -> None:
         mount_points.attach(clone, path)
 
 
-def mount_console(terminal: int) -> None:
+def mount_console(spec: Spec, terminal: int) -> None:
     """Make the first process's PTY the console, to which init systems write."""
-    mount_points.attach(copy_mount(f"/proc/self/fd/{terminal}"), CONSOLE)
+    is_in_volume = is_below(CONSOLE, *(volume.target for volume in spec.mounts))
+    if not is_in_volume:  # or the mount might propagate to the host's console
+        mount_points.attach(copy_mount(f"/proc/self/fd/{terminal}"), CONSOLE)
 
 
 def _mount_terminals(spec: Spec) -> None:

@@ -16,6 +16,7 @@ from ..namespaced import host_secrets
 APPARMOR_ATTRIBUTE = "/proc/self/attr/apparmor/exec"
 SHARED_LSM_ATTRIBUTE = "/proc/self/attr/exec"
 """What a kernel has instead if it cannot stack security modules."""
+OVERRIDING_CAPABILITIES = frozenset({capabilities.DAC_OVERRIDE, capabilities.DAC_READ_SEARCH})
 INSPECTING_CAPABILITIES = frozenset({capabilities.SYS_PTRACE, capabilities.SYS_ADMIN})
 
 
@@ -47,8 +48,7 @@ def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
         prctl.prctl(prctl.SET_DUMPABLE, 0)
     if _seccomp_needs_privileges(spec) and is_nested:
         _load_seccomp(spec)
-    if spec.capabilities is not None:
-        capabilities.keep_now(spec.capabilities)
+    capabilities.keep_now(_capabilities_until_exec(spec))
 
 
 def apply_last(spec: Spec) -> None:
@@ -58,6 +58,17 @@ def apply_last(spec: Spec) -> None:
         prctl.prctl(prctl.SET_NO_NEW_PRIVS)
     if not _seccomp_needs_privileges(spec):
         _load_seccomp(spec)
+
+
+def _capabilities_until_exec(spec: Spec) -> Sequence[int]:
+    if os.geteuid() == 0:
+        # The exec gives root its bounding set. A gain by that would undo `die_with_parent`.
+        return capabilities.bounding_set()
+    allowed = capabilities.ALL if spec.capabilities is None else spec.capabilities
+    if spec.layers:
+        return allowed
+    # The host's private programs stay closed to the container's user.
+    return [number for number in allowed if number not in OVERRIDING_CAPABILITIES]
 
 
 def _request_apparmor_profile(profile: str) -> None:

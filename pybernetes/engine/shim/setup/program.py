@@ -11,8 +11,14 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
+from pybernetes.linux.libc import checked, libc
+from pybernetes.linux.mounting import AT_FDCWD
+
 from ...spec import STANDARD_PATH, StartError
 from .. import exit_codes
+
+AT_EACCESS = 0x200
+"""Check with the effective user and capabilities, as the exec will."""
 
 
 def find(name: str, env: Mapping[str, str]) -> str:
@@ -42,13 +48,14 @@ def execute(path: str, argv: Sequence[str], env: Mapping[str, str]) -> NoReturn:
 
 
 def _require_executable(path: str) -> None:
-    is_file = stat.S_ISREG(os.stat(_encode(path)).st_mode)
-    if is_file and os.access(_encode(path), os.X_OK, effective_ids=True):
-        return
-    cause = os.strerror(errno.EACCES)
-    if is_file and os.statvfs(_encode(path)).f_flag & os.ST_NOEXEC:
-        cause += ": its file system is mounted with noexec"  # `why` recognises these words
-    raise PermissionError(errno.EACCES, cause)
+    if not stat.S_ISREG(os.stat(_encode(path)).st_mode):
+        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
+    try:
+        checked(libc.faccessat(AT_FDCWD, _encode(path), os.X_OK, AT_EACCESS))
+    except OSError as error:
+        # With these two, a seccomp profile refuses the question. The exec then answers it.
+        if error.errno not in (errno.EPERM, errno.ENOSYS):
+            raise
 
 
 def _encode(text: str) -> bytes:
