@@ -33,7 +33,7 @@ def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
         uid=user.uid,
         gid=gid if spec.gid is None else spec.gid,
         groups=sorted(groups),
-        strict_groups=True,
+        strict_groups=True,  # the memberships are in `groups` now
     )
 
 

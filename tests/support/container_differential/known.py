@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from pybernetes.engine.seccomp import LIBRARY
 from pybernetes.engine.seccomp_default import AF_ALG, AF_VSOCK
+from pybernetes.engine.shim.namespaced.devices import NEVER_THE_HOSTS
 from pybernetes.linux import capabilities
 
 from .pods import Case
@@ -23,6 +24,10 @@ class Difference(NamedTuple):
     reference: str | None
     ours: str | None
     """None if the report lacks the key."""
+
+    @property
+    def path(self) -> str:
+        return self.key.split()[-1]
 
 
 class Rule(NamedTuple):
@@ -45,24 +50,39 @@ def _is_privileged(case: Case, _difference: Difference) -> bool:
     return "privileged" in case.container["securityContext"]
 
 
+def _both_have_it(_case: Case, difference: Difference) -> bool:
+    return None not in (difference.reference, difference.ours)
+
+
 def _is_missing_host_device(case: Case, difference: Difference) -> bool:
-    return _is_privileged(case, difference) and difference.ours is None
+    is_the_hosts = difference.path not in NEVER_THE_HOSTS
+    return _is_privileged(case, difference) and is_the_hosts and difference.ours is None
+
+
+def _guards_devices(case: Case, difference: Difference) -> bool:
+    is_exempt = _is_privileged(case, difference) or difference.path == "/mnt/random"
+    return difference.ours == "1" and not is_exempt
 
 
 def _is_image_volume(case: Case, difference: Difference) -> bool:
-    return difference.key.split()[-1] in case.image_config.get("Volumes", ())
+    return difference.path in case.image_config.get("Volumes", ())
 
 
-def _has_only_what_the_host_lacks(_case: Case, difference: Difference) -> bool:
+def _is_unlisted_image_volume(case: Case, difference: Difference) -> bool:
+    return _is_image_volume(case, difference) and difference.ours is None
+
+
+def _has_only_what_the_host_lacks(case: Case, difference: Difference) -> bool:
     of_host = sum(1 << number for number in capabilities.bounding_set())
-    return int(difference.ours, 16) & of_host == int(difference.reference, 16)
+    agrees = int(str(difference.ours), 16) & of_host == int(str(difference.reference), 16)
+    return _is_privileged(case, difference) and agrees
 
 
 def _is_our_soft_limit(_case: Case, difference: Difference) -> bool:
     """The reference has the soft limits of whoever runs the comparison."""
     fixed = {resource.RLIMIT_STACK: 8 << 20, resource.RLIMIT_CORE: 0, resource.RLIMIT_NOFILE: 65536}
     kind = int(difference.key.split()[-1])
-    hard = int(difference.reference.split()[1])
+    hard = int(str(difference.reference).split()[1])
     soft = fixed.get(kind, hard)
     if hard != resource.RLIM_INFINITY:
         soft = min(soft, hard)
@@ -97,12 +117,13 @@ def _of_old_containerd() -> tuple[Rule, ...]:
 DEVICES = "/dev/(null|zero|full|random|urandom|tty)"
 EVERYWHERE = (
     # Each cluster has its own Service network.
-    Rule("env KUBERNETES_(SERVICE_HOST|PORT|PORT_443_TCP|PORT_443_TCP_ADDR)"),
+    Rule("env KUBERNETES_(SERVICE_HOST|PORT|PORT_443_TCP|PORT_443_TCP_ADDR)", _both_have_it),
     # docs/runtimes.md, "The process runtime"
     Rule(r"limit \d+", _is_our_soft_limit),
     Rule("mount (noexec|nosuid) /dev/shm", _ours_is("1")),
-    Rule("mount nodev .*", _ours_is("1")),
-    Rule(rf"mount \w+ {DEVICES}"),
+    Rule("mount nodev .*", _guards_devices),
+    Rule(f"mount (type|nosuid) {DEVICES}"),
+    Rule(f"mount (ro|nodev|noexec) {DEVICES}", _ours_is("0")),
     Rule("mount type .*", _is_image_volume),
 )
 WITHOUT_ROOT = (
@@ -116,7 +137,8 @@ BY_MODE = {
     "rootless": (
         *WITHOUT_ROOT,
         Rule(f"owner (/proc|/sys|{DEVICES}|/mnt/random)", _ours_is("65534:65534")),
-        Rule(r"mount \w+ /proc/(interrupts|kcore|keys|latency_stats|timer_list)"),  # /dev/null
+        Rule(f"mount (ro|noexec) {DEVICES}"),
+        Rule(r"mount \w+ /proc/(interrupts|kcore|keys|latency_stats|timer_list)", _both_have_it),
         Rule("mode .*/serviceaccount/token", _ours_is("100644")),
         Rule("read .*/serviceaccount/token", _ours_is("ok")),
     ),
@@ -129,6 +151,6 @@ BY_MODE = {
         Rule("clone3", _ours_is("Function not implemented")),
         Rule(r"mount \w+ /(proc|sys|dev)(/.*)?|size /dev.*|\w+ /dev/(console|core|mqueue|ptmx)"),
         Rule("mount (type|nodev|nosuid|noexec) .*"),
-        Rule("mount ro .*", _is_image_volume),
+        Rule("mount ro .*", _is_unlisted_image_volume),
     ),
 }

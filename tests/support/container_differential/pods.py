@@ -33,11 +33,12 @@ class Case:
 
     @property
     def container(self) -> Json:
-        return self.spec["containers"][0]
+        container: Json = self.spec["containers"][0]
+        return container
 
     @property
     def image(self) -> str:
-        return self.container["image"]
+        return str(self.container["image"])
 
     def objects(self) -> list[Json]:
         """Return the pod, and its PVC if it has one."""
@@ -142,13 +143,13 @@ def _add_command(rng: Random, case: Case) -> None:
 
 def _add_volumes(rng: Random, case: Case) -> None:
     nested_item = {"key": "key", "path": "sub/key", "mode": 0o400}
-    writable = [
+    writable: list[Json] = [
         {"emptyDir": {}},
         {"emptyDir": {}},
         {"emptyDir": {"medium": "Memory"}},
         {"persistentVolumeClaim": {"claimName": case.name}},
     ]
-    written = [
+    written: list[Json] = [
         {"configMap": {"name": "settings", **_some(rng, 0.5, items=[[nested_item]])}},
         {"secret": {"secretName": "keys", **_some(rng, 0.5, defaultMode=[0o440])}},
     ]

@@ -110,7 +110,7 @@ def _log_entries(path: Path) -> list[list[str]]:
 def _describe_log(path: Path) -> Report:
     report = {}
     for name in ("stdout", "stderr"):
-        times = []
+        times: list[str] = []
         for time, stream, tag, text in _log_entries(path):
             if stream == name:
                 shortened = re.sub("x+", lambda letters: f"{len(letters[0])}x", text)

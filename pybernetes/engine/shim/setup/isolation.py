@@ -83,7 +83,7 @@ def open_user_namespace(spec: Spec) -> int | None:
 
 
 def _may_have_namespaces(spec: Spec) -> bool:
-    """If not, they must not be looked at: those of another user's process cannot be read."""
+    """Return False where namespaces are forbidden; /proc/PID/ns may be unreadable there."""
     return spec.mode.has_namespaces or host_secrets.can_mask()
 
 

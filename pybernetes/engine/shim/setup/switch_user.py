@@ -72,7 +72,10 @@ def _wanted_ids(spec: Spec) -> Ids:
 
 
 def _has_real_ids(spec: Spec) -> bool:
-    """Return whether a rootless container may be any user. Root loses no file by that."""
+    """Return whether a rootless container's users are subordinate IDs.
+
+    A spec lacks `real_ids` to keep its user's access to a volume. Root has that access anyway.
+    """
     return spec.real_ids or (spec.inside_userns and not spec.uid)
 
 

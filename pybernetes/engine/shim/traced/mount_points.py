@@ -15,6 +15,9 @@ from ..setup.layout import depth_of, lay_out
 from .layers import link_or_copy
 from .root import SHARED_WITH_HOST, Root
 
+ATOMIC_VERSION_PREFIX = "/.."
+"""How the directory with one version of a ConfigMap's or Secret's files begins."""
+
 
 def build_root(spec: Spec, container_pid: int) -> Root:
     """Return the container's view of the files, and create the missing mount points."""
@@ -51,7 +54,7 @@ class _TracedRoot:
         _mount(self._root, path, source)
 
     def mount(self, mount: Mount) -> None:
-        is_in_atomic_volume = "/.." in mount.source and mount in self._spec.mounts
+        is_in_atomic_volume = ATOMIC_VERSION_PREFIX in mount.source and mount in self._spec.mounts
         source = self._pin(mount) if is_in_atomic_volume else mount.source
         _mount(self._root, mount.target, source, read_only=mount.read_only)
 

@@ -21,6 +21,7 @@ import signal
 from collections.abc import Mapping
 from contextlib import suppress
 
+from .. import exit_codes
 from . import ptrace
 from .actions import Rewrite, lay_out
 from .processors import CPU
@@ -35,8 +36,6 @@ PROT_READ_WRITE = 0x3
 MAP_PRIVATE_ANONYMOUS = 0x22
 BUFFER_BYTES_MIN = 16 << 10
 """Enough for two paths. The stack will not do as a buffer: a goroutine's has no room."""
-SIGNAL_EXIT_BASE = 128
-"""Added to the number of a fatal signal, this gives an exit code."""
 
 Handlers = Mapping[int, Handler]
 """The handler of each traced system call, by the call's number."""
@@ -62,7 +61,7 @@ class StopLoop:
             tid, status = os.waitpid(-1, WAIT_FOR_THREADS_TOO)
             if not os.WIFSTOPPED(status):
                 if tid == self._child_pid:
-                    return _exit_code(status)
+                    return exit_codes.of_status(status)
                 self._on_exit(tid, status)
             elif thread := self._threads.get(tid):
                 try:
@@ -236,9 +235,3 @@ def _is_adopted_process(tid: int) -> bool:
         return False
     is_leader = b"\nTgid:\t%d\n" % tid in status
     return is_leader and b"\nPPid:\t%d\n" % os.getpid() in status
-
-
-def _exit_code(status: int) -> int:
-    if os.WIFSIGNALED(status):
-        return SIGNAL_EXIT_BASE + os.WTERMSIG(status)
-    return os.WEXITSTATUS(status)

@@ -21,12 +21,14 @@ from pybernetes.linux import capabilities, namespaces, prctl
 from pybernetes.linux.pids import exit_descriptor
 
 from ...spec import Spec, StartError
+from .. import exit_codes
+from ..descriptors import STANDARD_STREAMS
 from . import ptrace
 from .call_filter import compile_filter
 from .calls.table import handlers_by_number
 from .mount_points import build_root
 from .processors import CPU, MACHINE, PROCESSORS
-from .stops import SIGNAL_EXIT_BASE, Handlers, StopLoop
+from .stops import Handlers, StopLoop
 
 UNFORWARDED_SIGNALS = {
     # These cannot be caught.
@@ -41,7 +43,6 @@ UNFORWARDED_SIGNALS = {
     signal.SIGSEGV,
     signal.SIGXFSZ,
 }
-STANDARD_DESCRIPTOR_COUNT = 3
 RELAY_DESCRIPTOR = 1
 """Where a command's tracer keeps its pipe to the relay. A tracer needs no standard output."""
 FAILURE_EXIT_CODE = 1
@@ -72,7 +73,6 @@ def enter(spec: Spec, container_pid: int) -> None:
         _become_tracee(handlers)
     else:
         _become_tracee(handlers, entered_pid=container_pid)
-    sys.meta_path.clear()  # from here on an import would run the image's code
     os.setsid()
 
 
@@ -101,7 +101,7 @@ def _fork_below_relay() -> int:
     os.close(writer)
     if exit_code := os.read(reader, 1):
         os._exit(ord(exit_code))
-    os._exit(SIGNAL_EXIT_BASE + signal.SIGKILL)  # the tracer's exit has killed the command
+    os._exit(exit_codes.SIGNAL_BASE + signal.SIGKILL)  # the tracer's exit has killed the command
 
 
 def _seize_or_kill(child_pid: int) -> None:
@@ -126,7 +126,7 @@ def _run_tracer(child_pid: int, handlers: Handlers, entered_pid: int | None) -> 
         exit_code = loop.run_until_child_exits()
         if entered_pid:
             os.write(RELAY_DESCRIPTOR, bytes([exit_code]))
-            os.closerange(0, STANDARD_DESCRIPTOR_COUNT)  # the client waits for the output's end
+            os.closerange(0, len(STANDARD_STREAMS))  # the client waits for the output's end
             loop.run_until_all_exit()
     except Exception as error:  # a bug; its traceback goes to the container's log
         sys.excepthook(type(error), error, error.__traceback__)
@@ -145,7 +145,7 @@ def _forward_signals(child_pid: int) -> None:
 
 def _close_inherited_descriptors() -> None:
     for descriptor in map(int, os.listdir("/proc/self/fd")):
-        if descriptor >= STANDARD_DESCRIPTOR_COUNT:
+        if descriptor not in STANDARD_STREAMS:
             with suppress(OSError):  # the listing's own descriptor is closed already
                 os.close(descriptor)
 
