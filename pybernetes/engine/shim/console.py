@@ -56,7 +56,7 @@ class Client:
         self.pending_output = b""
         self.sends_input = False
         self._unparsed = b""
-        self._last_sent_s = time.monotonic()
+        self._waiting_since_s = time.monotonic()
 
     @property
     def is_lagging(self) -> bool:
@@ -64,7 +64,10 @@ class Client:
 
     @property
     def is_stalled(self) -> bool:
-        return self.is_lagging and time.monotonic() - self._last_sent_s > STALL_TIMEOUT_S
+        return self.is_lagging and time.monotonic() - self._waiting_since_s > STALL_TIMEOUT_S
+
+    def restart_stall_timeout(self) -> None:
+        self._waiting_since_s = time.monotonic()
 
     def receive_frames(self) -> Iterator[tuple[int, bytes]]:
         """Read once, and yield the kind and payload of each complete frame.
@@ -101,7 +104,7 @@ class Client:
             self.pending_output = b""
             return
         if sent_bytes:
-            self._last_sent_s = time.monotonic()
+            self.restart_stall_timeout()
             self.pending_output = self.pending_output[sent_bytes:]
 
     def flush_and_close(self) -> None:
@@ -160,6 +163,8 @@ class Console:
                 return
 
     def _copy_remaining_output(self, kill_remaining: Callable[[], None]) -> None:
+        for client in self._clients.values():
+            client.restart_stall_timeout()
         while self._outputs:
             kill_remaining()
             ready = dict(self._create_poll().poll(EXIT_POLL_MS))
