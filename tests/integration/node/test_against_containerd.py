@@ -7,8 +7,9 @@ from tests.support.container_differential.compare import HOSTS, MODES, REQUIREME
 
 pytestmark = pytest.mark.needs(*REQUIREMENTS)
 
-CASES = [pods.generate(seed) for seed in range(1, 26)]
-"""`make differential PART=containers` runs more."""
+SEEDS = [*range(1, 20), 23, 33, 45, 53, 79, 99]
+CASES = [pods.generate(seed) for seed in SEEDS]
+"""The last seeds have rare combinations. `make differential PART=containers` runs more."""
 CORE = [("root", "strict"), ("rootless", "lax"), ("traced", "strict")]
 SIDES = [
     pytest.param(mode, host, marks=[pytest.mark.core] if (mode, host) in CORE else [])

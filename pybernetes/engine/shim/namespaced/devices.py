@@ -60,7 +60,9 @@ def is_harmless(path: str) -> bool:
 
 def collect(spec: Spec) -> DevEntries:
     sources = {path: path for path in STANDARD_DEVICES}
-    clones = _clone_devices({**sources, **spec.devices}, spec.scratch)
+    sources.update(spec.devices)
+    sources.pop("/dev/ptmx", None)  # as in runc; the host's would create PTYs outside /dev/pts
+    clones = _clone_devices(sources, spec.scratch)
     if spec.shm:
         clones["/dev/shm"] = copy_mount(spec.shm)
     gets_all = spec.privileged and spec.mode.is_host_root
