@@ -51,6 +51,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/engine/shim/traced/tracer.py": "the tracer's outermost frame",
     "pybernetes/engine/shim/server.py": "a forked process's outermost frame",
     "pybernetes/engine/images/unpack.py": "a process: the error goes to its parent",
+    "pybernetes/engine/images/archive_files.py": "one read by tarfile or a decompressor",
     "services/apiserver/http/server.py": "the HTTP boundary",
     "pybernetes/transport/http/authenticated.py": "one call's authentication",
     "pybernetes/transport/http/http1.py": "one request, and one connection, of HTTP/1.1",
