@@ -51,9 +51,9 @@ def _is_safe(directory: Path) -> bool:
 
 def _prune(cache: str) -> None:
     """Delete the bytecode of installations that are gone. The cache mirrors their paths."""
-    from pybernetes.linux.removal import remove_tree
-
     for directory, _, _ in os.walk(cache):
         if not os.path.isdir(directory.removeprefix(cache) or "/"):
+            from pybernetes.linux.removal import remove_tree  # most first starts need none
+
             with suppress(OSError):  # stale bytecode only takes space
                 remove_tree(directory)

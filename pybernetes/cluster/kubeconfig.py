@@ -69,8 +69,8 @@ def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
     from .pki.issuer import issue, make_ca  # slow to import
 
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
-    with temporary_directory(prefix="pybernetes-token-") as scratch:
-        name, directory = PROXY_USER + token_id, scratch
+    with temporary_directory(prefix="pybernetes-token-") as directory:
+        name = PROXY_USER + token_id
         files = issue(make_ca(spec.pki), name, (), PROXY_HOSTS, directory, lifetime=lifetime)
         return _certificate(files.cert, files.key)
 

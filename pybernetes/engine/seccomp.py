@@ -17,6 +17,16 @@ from contextlib import closing
 from typing import Any, Final, NamedTuple
 
 from pybernetes.linux.memory_files import memory_file
+from pybernetes.linux.seccomp_bpf import (
+    ARCHITECTURE_OFFSET,
+    JUMP_IF_AT_LEAST,
+    JUMP_IF_EQUAL,
+    JUMP_IF_GREATER,
+    LOAD_WORD,
+    NUMBER_OFFSET,
+    RETURN,
+    instruction,
+)
 from pybernetes.primitives.memo import memoized
 
 LIBRARY = "libseccomp.so.2"
@@ -61,17 +71,6 @@ BINARY_TREE = 2
 UNKNOWN_CALL = -1
 ARM_PRIVATE_CALLS = 0xF0000
 """Calls below this number are numbered by age. ARM's private calls start here, and x32's follow."""
-
-# BPF operations
-LOAD_WORD = 0x20
-JUMP_IF_EQUAL = 0x15
-JUMP_IF_GREATER = 0x25
-JUMP_IF_AT_LEAST = 0x35
-RETURN = 0x06
-
-# Offsets in struct seccomp_data
-NUMBER_OFFSET = 0
-ARCHITECTURE_OFFSET = 4
 
 
 @memoized
@@ -213,16 +212,11 @@ def _newer_calls_guard(
         ordinary_numbers = [number for number in numbers if 0 <= number < ARM_PRIVATE_CALLS]
         if ordinary_numbers:
             program += [  # every jump leads past the RETURN
-                _instruction(LOAD_WORD, ARCHITECTURE_OFFSET),
-                _instruction(JUMP_IF_EQUAL, architecture, skip_unless=4),
-                _instruction(LOAD_WORD, NUMBER_OFFSET),
-                _instruction(JUMP_IF_GREATER, max(ordinary_numbers), skip_unless=2),
-                _instruction(JUMP_IF_AT_LEAST, ARM_PRIVATE_CALLS, skip_if=1),
-                _instruction(RETURN, ACTIONS["SCMP_ACT_ERRNO"] | errno.ENOSYS),
+                instruction(LOAD_WORD, ARCHITECTURE_OFFSET),
+                instruction(JUMP_IF_EQUAL, architecture, skip_unless=4),
+                instruction(LOAD_WORD, NUMBER_OFFSET),
+                instruction(JUMP_IF_GREATER, max(ordinary_numbers), skip_unless=2),
+                instruction(JUMP_IF_AT_LEAST, ARM_PRIVATE_CALLS, skip_if=1),
+                instruction(RETURN, ACTIONS["SCMP_ACT_ERRNO"] | errno.ENOSYS),
             ]
     return b"".join(program)
-
-
-def _instruction(operation: int, value: int, *, skip_if: int = 0, skip_unless: int = 0) -> bytes:
-    """Encode a struct sock_filter. A jump skips instructions if, or unless, its test holds."""
-    return struct.pack("HBBI", operation, skip_if, skip_unless, value)

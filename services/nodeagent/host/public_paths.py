@@ -3,6 +3,10 @@
 import stat
 from pathlib import Path
 
+from pybernetes.engine.host.owner_keeping import OwnerKeeping
+from pybernetes.linux import ownership_records
+from pybernetes.linux.ownership_records import Ownership
+
 DIRECTORY_MODE = 0o755
 FILE_MODE = 0o644
 
@@ -30,3 +34,11 @@ def create_mount_point(path: Path, *, source: Path) -> None:
     else:
         create_directory(path.parent)
         create_file(path)
+
+
+def set_mode(path: Path, mode: int, owners: OwnerKeeping, *, user: int = 0) -> None:
+    """Set the mode of a file that the agent has created; a record also gets this owner."""
+    if owners.are_recorded:
+        ownership_records.write(path, Ownership(user, 0, stat.S_IFMT(path.stat().st_mode) | mode))
+    else:
+        path.chmod(mode)

@@ -19,9 +19,9 @@ from ..core.pods.termination import (
     from_log,
 )
 from ..core.volumes.ephemeral import all_containers
+from ..host.public_paths import set_mode
 from ..runtime.protocol import BoundMount, ContainerRuntime
 from ..volumes.files import MESSAGES
-from ..volumes.ownership import set_mode
 
 RUNS_KEPT = 2
 

@@ -17,10 +17,9 @@ from pybernetes.engine.host.privileges import is_host_root, is_root
 from pybernetes.linux.removal import remove_tree
 
 from ..core.volumes.kinds import File
-from .ownership import set_group, set_mode
+from ..host.public_paths import DIRECTORY_MODE, set_mode
+from .ownership import set_group
 
-DIRECTORY_MODE = 0o755
-"""The mode of directories; access is restricted per file."""
 DATA = "..data"
 
 

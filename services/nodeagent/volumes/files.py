@@ -34,6 +34,7 @@ from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
 from ..host import log_links
+from ..host.public_paths import set_mode
 from ..runtime.protocol import BoundMount
 from . import atomic, memory, ownership, paths, sub_paths
 
@@ -93,7 +94,7 @@ def _prepare(
             if not content.error:
                 directory.mkdir(parents=True, exist_ok=True)
                 # As in the kubelet, whose mount is read-only too. A tmpfs has the sticky bit.
-                ownership.set_mode(directory, 0o1777 if in_memory else 0o777, owners)
+                set_mode(directory, 0o1777 if in_memory else 0o777, owners)
                 ownership.set_group(directory, group, owners, read_only=True, deep=False)
                 atomic.write(directory, files, group, owners)
             elif not (directory / atomic.DATA).is_symlink():
@@ -229,7 +230,7 @@ def _empty(directory: Path, content: Empty, group: int | None, owners: OwnerKeep
         temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
         temporary.mkdir(parents=True, exist_ok=True)
         is_sticky = content.in_memory and owners.are_recorded  # as the tmpfs that it stands in for
-        ownership.set_mode(temporary, 0o1777 if is_sticky else 0o777, owners)
+        set_mode(temporary, 0o1777 if is_sticky else 0o777, owners)
         ownership.set_group(temporary, group, owners)
         temporary.rename(directory)
     if not content.in_memory or not is_root() or os.path.ismount(directory):

@@ -23,14 +23,6 @@ DIRECTORY_BITS = stat.S_ISGID | 0o110
 """Extra mode bits for directories; setgid makes new files inherit the group."""
 
 
-def set_mode(path: Path, mode: int, owners: OwnerKeeping, *, user: int = 0) -> None:
-    """Set the mode of a file that the agent has created; a record also gets this owner."""
-    if owners.are_recorded:
-        ownership_records.write(path, Ownership(user, 0, stat.S_IFMT(path.stat().st_mode) | mode))
-    else:
-        path.chmod(mode)
-
-
 def record_of(path: Path | str, owners: OwnerKeeping) -> Ownership | None:
     """Return a file's record, if it has one and containers see it."""
     return ownership_records.read(path, os.stat(path).st_mode) if owners.are_recorded else None

@@ -160,7 +160,8 @@ async def test_a_large_image_is_checked_after_the_start(
 
 
 async def test_a_pull_repairs_the_damaged_layer_only(tmp_path: Path) -> None:
-    (store := UnpackingStore(tmp_path / "one", REAL_OWNERS)).open()
+    store = UnpackingStore(tmp_path / "one", REAL_OWNERS)
+    store.open()
     with ImageRegistry() as registry:
         name = registry.add("app:1", image(BASE, TOP))
         top, base = map(store.layer, (await pull(store, name)).layers)

@@ -122,7 +122,8 @@ def work(spec: ClusterSpec, random: Random, log: Path) -> NoReturn:
             os.write(notes, f"{json.dumps([name, build, False])}\n".encode())
             path = log.with_name(f"{build}.tar")
             if build is not None and random.random() < 0.6:  # as a pull, which flushes later
-                (store := UnpackingStore(spec.image_store, REAL_OWNERS)).open()
+                store = UnpackingStore(spec.image_store, REAL_OWNERS)
+                store.open()
                 asyncio.run(archives.load(store, path, platform.machine(), name))
             elif build is not None:
                 load_image(spec, str(path), name)
@@ -140,7 +141,8 @@ def work(spec: ClusterSpec, random: Random, log: Path) -> NoReturn:
 
 def check(spec: ClusterSpec, possible: dict[str, set[int | None]]) -> None:
     """Compare a cluster's names with the builds that each may have."""
-    (store := UnpackingStore(spec.image_store, REAL_OWNERS)).open()
+    store = UnpackingStore(spec.image_store, REAL_OWNERS)
+    store.open()
     for each in store.layers.path.glob("layers/*"):
         assert {file.name: file.read_bytes() for file in each.iterdir()} == CONTENTS[each.name]
     found = {

@@ -28,7 +28,8 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[ImageRegistry]:
 
 @pytest.fixture
 def store(tmp_path: Path) -> UnpackingStore:
-    (store := UnpackingStore(tmp_path, REAL_OWNERS)).open()
+    store = UnpackingStore(tmp_path, REAL_OWNERS)
+    store.open()
     return store
 
 

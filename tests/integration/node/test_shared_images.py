@@ -60,7 +60,8 @@ def contents(directory: Path | None = None) -> list[str]:
 
 
 def opened(path: Path) -> UnpackingStore:
-    (store := UnpackingStore(path, REAL_OWNERS)).open()
+    store = UnpackingStore(path, REAL_OWNERS)
+    store.open()
     return store
 
 

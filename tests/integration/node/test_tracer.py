@@ -189,7 +189,8 @@ def test_the_numbers_of_the_calls_are_libseccomps(processor: processors.Processo
 async def _main(directory: Path, kind: str, *images: str) -> object:
     if kind != "pull":
         return await outputs(kind, directory, list(images))
-    (store := UnpackingStore(directory / "images", REAL_OWNERS)).open()
+    store = UnpackingStore(directory / "images", REAL_OWNERS)
+    store.open()
     return str(store.layer((await pull(store, images[0])).layers[0]))
 
 

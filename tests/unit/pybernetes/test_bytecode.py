@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes import bytecode
+from tests.support.paths import ROOT
 
 PROGRAM = """
 import sys
@@ -31,7 +32,7 @@ def install(directory: Path, value: int) -> Path:
 
 def run(installation: Path, *, writes: bool = False) -> str:
     command = [sys.executable, "-S", *([] if writes else ["-B"]), "-c", PROGRAM]
-    environment = {"XDG_CACHE_HOME": str(installation.parent / "cache")}
+    environment = {"XDG_CACHE_HOME": str(installation.parent / "cache"), "PYTHONPATH": str(ROOT)}
     return subprocess.check_output(command, cwd=installation, env=environment, text=True).strip()
 
 

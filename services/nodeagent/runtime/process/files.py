@@ -36,7 +36,7 @@ from ...core.pods.observed import (
 )
 from ...core.resources.storage import SHARED, Storage
 from ...host.disks import directory_usage, files_usage
-from ...volumes.ownership import set_mode
+from ...host.public_paths import set_mode
 from ..sandbox_files import ETC
 
 KEPT_RUNS = 2

@@ -87,7 +87,7 @@ def test_cri_namespace_options_follow_the_pod_spec(
     assert options.target_id == target
 
 
-def test_cri_gets_the_images_user_if_only_run_as_group_is_set() -> None:
+def test_cri_gets_the_images_user_without_its_group() -> None:
     in_group = replace(RUN, group=7)
     image_with_user = Image("sha256:1", (), 0, user="web")
     no_user = Image("sha256:1", (), 0)
@@ -101,7 +101,7 @@ def test_cri_gets_the_images_user_if_only_run_as_group_is_set() -> None:
         config = messages.container_config(NODE, POD, run, [], image, "", "").linux.security_context
         user = config.run_as_user.value if config.HasField("run_as_user") else None
         actual.append((user, config.run_as_username, config.run_as_group.value))
-    assert actual == [(None, "", 0), (100, "", 7), (None, "web", 7), (0, "", 7)]
+    assert actual == [(100, "", 0), (100, "", 7), (None, "web", 7), (0, "", 7)]
 
 
 def test_cri_container_status_is_parsed() -> None:
