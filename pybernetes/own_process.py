@@ -1,6 +1,7 @@
 """Process-wide settings. Only our own programs make them: a library must not change its host."""
 
 import os
+import signal
 import sys
 
 from pybernetes import bytecode
@@ -15,6 +16,8 @@ def claim() -> None:
     is_claimed = True
     bytecode.cache_if_missing()
     disable_grpc_fork_handlers()
+    # If the caller has left SIGCHLD ignored, the kernel would discard the children's exit codes.
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
 
 
 def disable_grpc_fork_handlers() -> None:

@@ -6,7 +6,6 @@ It may move this process into new namespaces, so only a command's own process ca
 import asyncio
 import glob
 import os
-import signal
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -125,8 +124,6 @@ def _prepare_builder(
         if spec.privileged and os.geteuid() == 0:  # with root_squash, root's files are nobody's
             _report_problems(file_systems.cluster_problems(spec), spec, report)
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
-    # If the caller has left SIGCHLD ignored, the kernel would discard the children's exit codes.
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     # Directories are chosen first, while this process still has the user's own IDs.
     cache_directory = _lasting_cache_directory(spec)
     sources = open_image_sources(spec, always_pull=always_pull)

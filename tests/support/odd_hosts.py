@@ -46,7 +46,7 @@ def _main(host: str, *command: str) -> None:
     os.umask(HOSTS[host].umask)
     for kind, soft in LOWERED_LIMITS.items():
         resource.setrlimit(kind, (soft, resource.getrlimit(kind)[1]))
-    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGUSR2):
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGUSR2, signal.SIGCHLD):
         signal.signal(number, signal.SIG_IGN)
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1, signal.SIGWINCH, signal.SIGALRM])
     os.set_inheritable(os.open(__file__, os.O_RDONLY), True)
