@@ -10,6 +10,7 @@ from pybernetes.linux.users import Ids
 from ..images.layers import Pieces
 from ..images.tar_format import CHUNK_BYTES, END_OF_ARCHIVE, encode_header, padding
 from .path_limits import check_name
+from .source_archives import DAMAGE_ERRORS
 
 
 class Member(NamedTuple):
@@ -53,7 +54,10 @@ class LayerTar:
     def _read_content(self, header: TarInfo, content: IO[bytes]) -> Iterator[bytes]:
         remaining = header.size
         while remaining:
-            data = content.read(min(CHUNK_BYTES, remaining))
+            try:
+                data = content.read(min(CHUNK_BYTES, remaining))
+            except DAMAGE_ERRORS as error:  # the content is a member of an archive of ADD
+                raise ValueError(f"the archive with {header.name} is damaged: {error}") from error
             if not data:
                 raise ValueError(f"the source of {header.name} has changed while it was read")
             self._hash.update(data)

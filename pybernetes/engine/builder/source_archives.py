@@ -9,7 +9,7 @@ from typing import IO, Any, cast
 
 from isal import isal_zlib
 
-from ..images.tar_format import ENCODING, ENCODING_ERRORS, decompress
+from ..images.tar_format import ENCODING, ENCODING_ERRORS, StrictHeader, decompress
 
 if sys.version_info >= (3, 14):
     from compression.zstd import ZstdError
@@ -41,7 +41,9 @@ def is_archive(file: IO[bytes]) -> bool:
 def open_archive(file: IO[bytes]) -> tarfile.TarFile:
     """Open a file for one pass over its members."""
     stream = _decompress_from_start(file)
-    return tarfile.open(fileobj=stream, mode="r|", encoding=ENCODING, errors=ENCODING_ERRORS)
+    return tarfile.open(
+        fileobj=stream, mode="r|", tarinfo=StrictHeader, encoding=ENCODING, errors=ENCODING_ERRORS
+    )
 
 
 def _decompress_from_start(file: IO[bytes]) -> Any:

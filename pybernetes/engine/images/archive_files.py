@@ -9,7 +9,7 @@ from tempfile import TemporaryFile
 from typing import IO
 
 from ..core.manifests import ImageError
-from .tar_format import CHUNK_BYTES, MAGIC_BYTES, decompress
+from .tar_format import CHUNK_BYTES, MAGIC_BYTES, StrictHeader, decompress
 
 OpenFile = Callable[[str], IO[bytes]]
 """Opens a file of an archive by name. Raises MissingFile, or another ImageError."""
@@ -39,10 +39,11 @@ def open_files(path: Path) -> Iterator[OpenFile]:
             _copy_stream(file, copy)
             file = copy
         try:
-            tar = stack.enter_context(tarfile.open(fileobj=file, mode="r:"))
+            tar = stack.enter_context(tarfile.open(fileobj=file, mode="r:", tarinfo=StrictHeader))
         except (tarfile.TarError, ValueError) as error:
             raise ImageError(f"{path} is not an image archive: {error}") from error
-        _check_headers(tar, file)
+        with _reporting_damage():
+            tar.getmembers()  # so that no member turns out to be cut off later
         yield partial(_open_in_tar, tar)
 
 
@@ -63,15 +64,6 @@ def _copy_stream(stream: IO[bytes], copy: IO[bytes]) -> None:
             break
         copy.write(chunk)
     copy.seek(0)
-
-
-def _check_headers(tar: tarfile.TarFile, file: IO[bytes]) -> None:
-    """Read every header, so that no member turns out to be cut off later."""
-    with _reporting_damage():
-        tar.getmembers()
-    file.seek(tar.offset)
-    if any(file.read(tarfile.BLOCKSIZE)):  # tarfile takes a bad header for the end of the archive
-        raise DamagedArchive(f"invalid tar header at byte {tar.offset}")
 
 
 def _open_in_directory(root: Path, name: str) -> IO[bytes]:

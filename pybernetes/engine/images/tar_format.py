@@ -7,7 +7,7 @@ import sys
 import tarfile
 from collections.abc import Iterator
 from tarfile import TarInfo
-from typing import IO, Any
+from typing import IO, Any, Self
 
 CHUNK_BYTES = 1 << 20
 """How much of a file is held in memory at once."""
@@ -37,6 +37,17 @@ def decompress(file: IO[bytes], magic: bytes) -> Any:
             from backports import zstd
         return zstd.open(file, "rb")
     return file
+
+
+class StrictHeader(TarInfo):
+    """Makes a damaged header an error. By itself, tarfile takes one for the end of the archive."""
+
+    @classmethod
+    def fromtarfile(cls, tar: tarfile.TarFile) -> Self:
+        try:
+            return super().fromtarfile(tar)
+        except (tarfile.InvalidHeaderError, tarfile.TruncatedHeaderError) as error:
+            raise tarfile.ReadError(f"invalid tar header at byte {tar.offset}") from error
 
 
 def read_members(tar: tarfile.TarFile) -> Iterator[TarInfo]:

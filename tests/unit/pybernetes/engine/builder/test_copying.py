@@ -1,7 +1,10 @@
 """The layers of COPY, ADD and WORKDIR. The expected results are BuildKit's."""
 
+import gzip
 import io
+import lzma
 import os
+import random
 import tarfile
 
 import pytest
@@ -115,3 +118,20 @@ def test_only_a_relative_working_directory_is_normalised(path, expected):
 def test_an_exception_for_a_directory_that_is_not_excluded_has_no_effect():
     assert IgnoreRules(["**/*.pyc", "!src"]).excludes("src/a.pyc")
     assert not IgnoreRules(["*", "**/*.pyc", "!src"]).excludes("src/a.pyc")
+
+
+TWO_FILES = layer(Entry("first", b"1"), Entry("second", random.Random(1).randbytes(400_000)))
+DAMAGED_ARCHIVES = {
+    "cut in a file": TWO_FILES[:300_000],
+    "cut in a header": TWO_FILES[:1100],
+    "wrong header": TWO_FILES.replace(b"second", b"SECOND"),
+    "cut gzip": gzip.compress(TWO_FILES)[:300_000],
+    "cut xz": lzma.compress(TWO_FILES, preset=0)[:300_000],
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGED_ARCHIVES)
+def test_add_refuses_a_damaged_archive(members, tmp_path, damage):
+    (tmp_path / "context/p.tar").write_bytes(DAMAGED_ARCHIVES[damage])
+    with pytest.raises(ValueError, match="the archive .* is damaged"):
+        members("ADD p.tar /")
