@@ -25,7 +25,7 @@ from pybernetes.engine.host import (
 )
 from pybernetes.engine.host.owner_keeping import OwnerKeeping, detect_owner_keeping
 from pybernetes.linux import users
-from pybernetes.linux.files import sync_file_system
+from pybernetes.linux.files import stop_inheritance, sync_file_system
 
 from . import parts
 
@@ -88,9 +88,11 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
+        stop_inheritance(root)
         tree_writer.write_trees(root, _for_this_user(source.values(part, record), owners), note)
-        for volume in root.iterdir() if owners.are_recorded else ():
-            recorded_volumes.mark(volume)
+        if owners.are_recorded:
+            for volume in root.iterdir():
+                recorded_volumes.mark(volume)
         sync_file_system(root)
     if refused:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
