@@ -51,7 +51,8 @@ class _TracedRoot:
         if not os.path.exists(source):
             with open(source, "w") as file:
                 file.write(text)
-        _mount(self._root, path, source)
+            _give_to_root(os.fsencode(source), mode=stat.S_IFREG | 0o644)
+        _mount(self._root, path, source, read_only=self._spec.read_only_root)
 
     def mount(self, mount: Mount) -> None:
         is_in_atomic_volume = ATOMIC_VERSION_PREFIX in mount.source and mount in self._spec.mounts
@@ -60,7 +61,7 @@ class _TracedRoot:
 
     def add_image_volume(self, path: str) -> None:
         directory = _create_path(self._root, path, is_directory=True)
-        if directory not in self._root.mounts:
+        if not self._root.is_read_only(directory):  # inside a read-only volume, it stays so
             self._root.set_read_only(directory, read_only=False)
 
     def create_directory(self, path: str) -> None:
@@ -102,6 +103,7 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
     if file.exists:
         return file.path
     parent = _create_path(root, os.fsdecode(os.path.dirname(file.path)), is_directory=True)
+    # A later command must not fail because a mount point has vanished, which real mounts prevent.
     is_start = root.container_pid == os.getpid()
     if is_start and root.is_read_only(parent):
         raise OSError(errno.EROFS, os.strerror(errno.EROFS), name)

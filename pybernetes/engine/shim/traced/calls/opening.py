@@ -129,8 +129,8 @@ def _truncate(root: Root, thread: Thread) -> Action:
     file, arguments = find_file(root, thread, PATH)
     file.require_access(thread.credentials, os.W_OK)
     if stat.S_ISREG(file.status.st_mode):
-        _require_no_readers(root, file)
         root.require_writable_mount(file, thread)
+        _require_no_readers(root, file)
         arguments |= copy_up_and_redirect(root, file, PATH)
     return Rewrite(arguments)
 

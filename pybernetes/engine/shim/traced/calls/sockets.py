@@ -117,9 +117,10 @@ class SocketCalls:
             return Rewrite({1: real_header})
 
         def report_one_message(result: int) -> int:
-            if result >= 0:
-                thread.write(thread.arguments[1] + MSGHDR.size, LENGTH.pack(result))
-            return min(result, 1)
+            if result < 0:
+                return result
+            thread.write(thread.arguments[1] + MSGHDR.size, LENGTH.pack(result))
+            return 1
 
         flags = thread.arguments[3]
         return Rewrite({1: real_header, 2: flags}, report_one_message, CPU.numbers["sendmsg"])
