@@ -79,7 +79,7 @@ def compiled(text: str, capabilities: frozenset[str]) -> str:
     library = _load_library()
     try:
         program = _compile_profile(library, json.loads(text), capabilities)
-    except (KeyError, TypeError, AttributeError, json.JSONDecodeError) as error:
+    except (KeyError, TypeError, AttributeError, struct.error, json.JSONDecodeError) as error:
         raise ValueError(f"not a seccomp profile: {error!r}") from error
     return base64.b64encode(program).decode()
 
@@ -189,7 +189,10 @@ def _alternatives(comparisons: Sequence[JsonObject]) -> list[list[bytes]]:
 
 def _encode_comparison(comparison: JsonObject) -> bytes:
     """Encode a struct scmp_arg_cmp."""
-    operator = OPERATORS.index(comparison["op"].removeprefix("SCMP_CMP_"))
+    name = comparison["op"].removeprefix("SCMP_CMP_")
+    if name not in OPERATORS:
+        raise ValueError(f"seccomp operator {comparison['op']} is unknown")
+    operator = OPERATORS.index(name)
     return struct.pack(
         "IIQQ", comparison["index"], operator, comparison["value"], comparison.get("valueTwo", 0)
     )

@@ -76,7 +76,7 @@ def damaged_copies(archive: bytes) -> dict[str, bytes]:
     return copies
 
 
-async def load_error(directory: Path, archive: bytes) -> str | None:
+async def load_error(directory: Path, archive: bytes, *, is_oci: bool = True) -> str | None:
     """Load an archive into a new store, which must then have the whole image or none of it."""
     store = UnpackingStore(directory / "store", REAL_OWNERS)
     store.open(may_share=False)
@@ -91,7 +91,9 @@ async def load_error(directory: Path, archive: bytes) -> str | None:
     configs = [entry.image.document for entry in store.images()]
     contents = [(store.layer(name) / "motd").read_bytes() for name in store.layers.names()]
     if message is None:
-        assert (configs, contents) == ([json.loads(IMAGE.config)], [CONTENT]), directory.name
+        assert (len(configs), contents) == (1, [CONTENT]), directory.name
+        if is_oci:  # in Docker's format, a changed config is an edited one
+            assert configs == [json.loads(IMAGE.config)], directory.name
     else:
         assert (configs, contents) == ([], []), directory.name
     assert list(store.path.glob("making/*")) == []
@@ -104,7 +106,7 @@ async def test_a_damaged_archive_loads_whole_or_not_at_all(tmp_path, make_files,
     archive = COMPRESSORS[compression](tar_of(make_files()))
     assert await load_error(tmp_path / "intact", archive) is None
     for damage, copy in damaged_copies(archive).items():
-        message = await load_error(tmp_path / damage, copy)
+        message = await load_error(tmp_path / damage, copy, is_oci=make_files is oci_files)
         assert message is None or CAUSE.search(message), damage
 
 

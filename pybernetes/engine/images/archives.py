@@ -91,7 +91,7 @@ class Archive:
             raise DamagedArchive(f"an image in {DOCKER_LIST} has no Config")
         layer_files = entry.get("Layers", [])
         manifests.check_layer_count(len(layer_files))
-        config = self._read_document(config_file)
+        config = self._read_document(config_file)  # not verified: scripts edit it in place
         return ArchivedImage(
             names=tuple(_qualified_name(tag) for tag in entry.get("RepoTags", [])),
             manifest=Manifest(
@@ -127,17 +127,17 @@ class Archive:
         return ArchivedImage(names, manifest, config)
 
     def _read_json(self, name: str, shape: object = object) -> Any:
-        return _parse_json(name, self._read_document(name), shape)
-
-    def _read_document(self, name: str) -> bytes:
-        """Read a small file, and verify it if its name is a digest."""
-        with self._open(name) as file:
-            data = file.read(DOCUMENT_BYTES_MAX)
+        """Read a JSON file, and verify it if its name is a digest."""
+        data = self._read_document(name)
         digest = manifests.digest_of(data)
         expected = NAMED_BY_DIGEST.fullmatch(name)
         if expected and digest != f"sha256:{expected['hex']}":
             raise DamagedArchive(f"{name} has the wrong digest {digest}")
-        return data
+        return _parse_json(name, data, shape)
+
+    def _read_document(self, name: str) -> bytes:
+        with self._open(name) as file:
+            return file.read(DOCUMENT_BYTES_MAX)
 
     def _size_of(self, name: str) -> int:
         with self._open(name) as file:
