@@ -60,6 +60,7 @@ def _prove_chown_refusal(directory: Path) -> None:
 
 
 def _can_give_file_away(directory: Path) -> bool:
+    """Try a chown. With root_squash, root may be refused even the file to try it on."""
     try:
         with NamedTemporaryFile(dir=directory, prefix=TRIAL_PREFIX) as file:
             os.chown(file.name, OTHER_ID, OTHER_ID)

@@ -31,7 +31,7 @@ class Problem(NamedTuple):
 
     restriction: Restriction
     is_fatal: bool
-    """Whether no image can be run or, for a build, made."""
+    """Whether no image can be run or, for a build, made. `up` only warns all the same."""
 
 
 class _Effect(NamedTuple):
@@ -133,7 +133,7 @@ def _runtime_of(spec: ClusterSpec) -> str:
     from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
     from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
-    if not spec.nodes:
+    if not spec.nodes:  # no container runs, as with that runtime
         return "fake"
     if spec.runtime != "auto":
         return spec.runtime
@@ -164,6 +164,8 @@ def _cluster_fix(spec: ClusterSpec) -> str:
     directory = _suitable_directory(data_dirs.context_of(spec.data_dir))
     if directory is None:
         return f"choose a local disk without noexec, with --data-dir and {location.VARIABLE}"
+    if spec.machine or spec.runtime == "cri":  # a plain `up` would start another kind of cluster
+        return f"create the cluster again with --data-dir {shlex.quote(str(directory))}"
     steps = ["pybernetes down"] if data_dirs.exists(spec.data_dir) else []
     shared_store = _shared_store(directory)
     if shared_store and find_faults(shared_store):

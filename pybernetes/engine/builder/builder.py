@@ -46,6 +46,6 @@ async def build(
             image = await build_target(workspace, BaseImages(workspace, sources))
         finally:
             await engine.close()
-            if cache.mounts.may_have_grown:  # once for the build, because it measures them all
-                await in_thread(cache.mounts.trim)
+        if cache.mounts.may_have_grown:  # once for the build, because it measures them all
+            await in_thread(cache.mounts.trim)
         yield image.to_stored()

@@ -392,6 +392,7 @@ class LayerStore:
             sync_directory(self.path / "flushed")
 
     def _discard(self, name: str) -> None:
+        self._unflushed_sizes.pop(name, None)
         self._flush_marker(name).unlink(missing_ok=True)
         self._move_aside(self.layer(name))
 

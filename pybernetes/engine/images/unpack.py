@@ -14,7 +14,12 @@ import resource
 import sys
 from typing import NamedTuple, TypedDict
 
-from pybernetes.linux import capabilities, namespaces, users
+from pybernetes.linux import (
+    capabilities,
+    mounting,  # noqa: F401 (`remove_tree` cannot import it later)
+    namespaces,
+    users,
+)
 from pybernetes.linux.machine import is_gvisor
 
 from .extraction import Extractor
