@@ -49,7 +49,12 @@ def _is_overlay_whiteout(entry: os.DirEntry[str]) -> bool:
     is_empty_file = stat.S_ISREG(status.st_mode) and status.st_size == 0
     if is_empty_file and status.st_mode & stat.S_IRUSR:
         return bool(_overlay_attribute(entry.path, "whiteout"))
-    return stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
+    return is_whiteout_device(status.st_mode, status.st_rdev)
+
+
+def is_whiteout_device(mode: int, device: int) -> bool:
+    """Return whether a file is the character device 0:0, with which overlayfs hides a name."""
+    return stat.S_ISCHR(mode) and device == 0
 
 
 def _overlay_attribute(path: str, name: str) -> bytes:

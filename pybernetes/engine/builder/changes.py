@@ -18,7 +18,7 @@ from ..host import container_files
 from ..images.symlinks import parent_of
 from ..images.whiteouts import hide_with_marker
 from .file_trees import FileTree
-from .path_limits import check_depth, check_name
+from .path_limits import check_name, check_path_depth
 
 KERNEL_DIRECTORIES = ("dev", "proc", "sys")
 
@@ -51,7 +51,7 @@ def reduce_to_layer(
 
 def _check_paths(root: str, directory: str) -> None:
     """Raise ValueError if a layer could not hold the files below a directory."""
-    check_depth(directory)
+    check_path_depth(directory)
     with os.scandir(root + directory) as entries:
         for entry in entries:
             path = f"{directory}/{entry.name}"

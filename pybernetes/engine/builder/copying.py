@@ -29,7 +29,7 @@ from .core.steps import Copy
 from .file_trees import FileTree, TreeNode, image_tree
 from .headers import header_of_file, header_of_member, new_header
 from .layer_tar import LayerTar, Member
-from .path_limits import check_depth
+from .path_limits import check_path_depth
 from .placement import Placement
 from .source_archives import DAMAGE_ERRORS, is_archive, open_archive
 
@@ -181,7 +181,7 @@ class _TreeCopy:
 
     def copy(self, path: str, node: TreeNode, destination: str) -> Iterator[Member]:
         """Yield a file of any type, and all below it."""
-        check_depth(path)
+        check_path_depth(path)
         status = os.lstat(node.host_path)
         if stat.S_ISSOCK(status.st_mode):  # tar has no type for a socket
             return

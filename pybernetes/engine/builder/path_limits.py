@@ -12,7 +12,7 @@ def check_name(path: str) -> None:
         raise ValueError(f"{path}: in an image, no name can start with {WHITEOUT}")
 
 
-def check_depth(path: str) -> None:
+def check_path_depth(path: str) -> None:
     """Raise ValueError if a path is so deep that its layer could not be packed."""
     if path.count("/") > DEPTH_MAX:
         raise ValueError(f"directories are nested more than {DEPTH_MAX} deep")

@@ -16,7 +16,7 @@ VARIABLE = "PYBERNETES_IMAGE_STORE"
 PRIVATE = "private"
 """The value of VARIABLE that keeps a new cluster's layers in its data directory."""
 OVERLAYFS = 0x794C7630
-LOCAL_FILE_SYSTEMS = (
+LAYER_FILE_SYSTEMS = (
     0xEF53,  # ext4
     0x58465342,  # XFS
     0x9123683E,  # Btrfs
@@ -68,7 +68,7 @@ def for_new_cluster(own: Path) -> Path | None:
     parent = nearest_existing(directory)
     if parent.stat().st_dev == nearest_existing(own).stat().st_dev:
         return directory if is_local(parent) else None
-    if _file_system_type(parent) not in LOCAL_FILE_SYSTEMS:
+    if _file_system_type(parent) not in LAYER_FILE_SYSTEMS:
         return None
     has_room = shutil.disk_usage(parent).free >= FREE_BYTES_MIN
     return directory if has_room else None
@@ -107,7 +107,7 @@ def nearest_existing(path: Path) -> Path:
 
 def is_local(path: Path) -> bool:
     """Return whether a path is on one of the usual file systems that no other machine serves."""
-    return _file_system_type(path) in (*LOCAL_FILE_SYSTEMS, OVERLAYFS)
+    return _file_system_type(path) in (*LAYER_FILE_SYSTEMS, OVERLAYFS)
 
 
 def _file_system_type(path: Path) -> int:

@@ -12,7 +12,7 @@ from pybernetes.linux.xattrs import OVERLAY_XATTRS
 
 from ..host import recorded_stream, tree_reader, tree_stream
 from ..host.owner_keeping import OwnerKeeping
-from ..layer_stack import OPAQUE_MARKER
+from ..layer_stack import OPAQUE_MARKER, is_whiteout_device
 from .layer_store import is_recorded
 from .tar_format import (
     CHUNK_BYTES,
@@ -134,8 +134,8 @@ class _TarEncoder:
 
 
 def _is_whiteout(entry: tree_stream.FileHeader) -> bool:
-    is_whiteout_device = stat.S_ISCHR(entry.mode) and entry.device == 0
-    return is_whiteout_device or _overlay_xattr(entry, "whiteout") is not None
+    is_device = is_whiteout_device(entry.mode, entry.device)
+    return is_device or _overlay_xattr(entry, "whiteout") is not None
 
 
 def _overlay_xattr(entry: tree_stream.FileHeader, last_word: str) -> bytes | None:

@@ -14,7 +14,7 @@ import os
 import re
 import stat
 
-from ..layer_stack import OPAQUE_MARKER, WHITEOUT
+from ..layer_stack import OPAQUE_MARKER, WHITEOUT, is_whiteout_device
 from .layer_reader import LayerError
 
 XATTR_WHITEOUTS_SINCE = (6, 8)
@@ -59,8 +59,7 @@ class Whiteouts:
         self._xattr_whiteouts -= needless
 
     def is_whiteout(self, path: str, status: os.stat_result) -> bool:
-        is_whiteout_device = stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
-        return is_whiteout_device or path in self._xattr_whiteouts
+        return is_whiteout_device(status.st_mode, status.st_rdev) or path in self._xattr_whiteouts
 
     def forget_file(self, path: str) -> None:
         """Take note that a file was removed."""

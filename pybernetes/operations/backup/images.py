@@ -113,9 +113,8 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
     try:
         for image in images:
             if image.has_owners and user_namespace.host_ids() != ON_HOST:
-                user_namespace.record_entry(
-                    ON_HOST
-                )  # from now on, layers are named with OWNERS_SUFFIX
+                # From now on, layers are named with OWNERS_SUFFIX.
+                user_namespace.record_entry(ON_HOST)
             elif image.has_owners and not store.owners.are_recorded:
                 store = UnpackingStore(store.path, detect_owner_keeping())
             asyncio.run(_add(store, image, source))

@@ -39,7 +39,9 @@ def failure(error_number: int) -> OSError:
     return OSError(error_number, os.strerror(error_number))
 
 
-def lay_out(arguments: Mapping[int, Argument], address: int) -> tuple[dict[int, int], bytes]:
+def encode_arguments(
+    arguments: Mapping[int, Argument], address: int
+) -> tuple[dict[int, int], bytes]:
     """Return the arguments as numbers, and the memory at `address` to which they point."""
     memory = bytearray()
 

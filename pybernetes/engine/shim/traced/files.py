@@ -71,7 +71,7 @@ class ResolvedFile(NamedTuple):
             return Ownership(viewer.uids.file_system, viewer.gids.file_system, status.st_mode)
         return Ownership(status.st_uid, status.st_gid, status.st_mode)
 
-    def is_owned_by(self, user: Credentials) -> bool:
+    def grants_owner_rights_to(self, user: Credentials) -> bool:
         """Return whether a thread has the rights of the file's owner."""
         return user.acts_as_owner(self.ownership_for(user))
 

@@ -5,7 +5,8 @@ The tracer replaces such a link with a private copy before the container changes
 So files that may change in place, such as logs, are copied from the start, within a budget.
 
 A file with several names in the image is always linked. As on overlayfs, the names then start as
-one file, and a write changes only the name that it uses.
+one file, and a write changes only the name that it uses. If the layers are on another file system,
+all names share one copy instead.
 
 No symlink is followed here.
 """

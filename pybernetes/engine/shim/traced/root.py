@@ -223,7 +223,8 @@ class Root:
             elif names_left:
                 raise failure(errno.ENOTDIR)
         status = status or os.stat(host_path)
-        is_descriptor = S_ISDIR(status.st_mode) and bool(MAGIC_LINK.fullmatch(path))  # as `start`
+        # `start` may itself be a magic link.
+        is_descriptor = S_ISDIR(status.st_mode) and bool(MAGIC_LINK.fullmatch(path))
         return ResolvedFile(path, host_path, status, is_descriptor)
 
     def _real_name_in_proc(self, name: bytes, names_left: list[bytes], thread: Thread) -> bytes:

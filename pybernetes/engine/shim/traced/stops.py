@@ -23,7 +23,7 @@ from contextlib import suppress
 
 from .. import exit_codes
 from . import ptrace
-from .actions import Rewrite, lay_out
+from .actions import Rewrite, encode_arguments
 from .processors import CPU
 from .states import Event, State
 from .thread import NO_BUFFER, ArgumentBuffer, Handler, Thread
@@ -176,7 +176,7 @@ class StopLoop:
     def _rewrite_call(self, thread: Thread, rewrite: Rewrite) -> None:
         if thread.buffer is NO_BUFFER and thread.spare_buffers:
             thread.buffer = thread.spare_buffers.pop()
-        arguments, memory = lay_out(rewrite.arguments, thread.buffer.address)
+        arguments, memory = encode_arguments(rewrite.arguments, thread.buffer.address)
         if len(memory) > thread.buffer.size or self._change_event is Event.FIRST_CHANGE:
             _allocate_buffer_first(thread, size=max(BUFFER_BYTES_MIN, 2 * len(memory)))
         else:

@@ -54,7 +54,7 @@ def is_allowed() -> bool:
     """Return whether the host lets a process trace its child and filter its calls."""
 
     def try_tracing() -> None:
-        _become_tracee({CPU.numbers["getuid"]: lambda _thread: PROBE_UID})
+        _become_tracee({CPU.numbers["getuid"]: lambda _: PROBE_UID})
         os._exit(0 if os.getuid() == PROBE_UID else FAILURE_EXIT_CODE)
 
     return MACHINE in PROCESSORS and namespaces.succeeds(try_tracing)

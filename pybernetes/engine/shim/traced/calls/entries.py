@@ -60,7 +60,9 @@ def _require_removable(root: Root, thread: Thread, file: ResolvedFile) -> None:
     directory = file.parent()
     directory.require_access(user, CHANGE_ENTRIES)
     is_sticky = directory.status.st_mode & stat.S_ISVTX
-    if is_sticky and not (file.is_owned_by(user) or directory.is_owned_by(user)):
+    if is_sticky and not (
+        file.grants_owner_rights_to(user) or directory.grants_owner_rights_to(user)
+    ):
         raise failure(errno.EPERM)
 
 

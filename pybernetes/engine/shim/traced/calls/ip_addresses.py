@@ -129,7 +129,10 @@ class IpAddresses:
         return given
 
     def translate_back(self, thread: Thread, real: bytes, *, is_peer: bool) -> bytes:
-        """Return the container's form of an address that the kernel has returned."""
+        """Return the container's form of an address that the kernel has returned.
+
+        Once that reveals the port of a socket that was bound to port 0, stale links are removed.
+        """
         if self._given_addresses:
             inode = _socket_file(thread).status.st_ino
             if not is_peer and (inode, UNKNOWN_PORT) in self._given_addresses:

@@ -143,7 +143,7 @@ def _access(where: FileArgument, root: Root, thread: Thread) -> Action:
 def require_change_by_owner(root: Root, thread: Thread, file: ResolvedFile) -> None:
     """Raise OSError unless a thread may make a change that is reserved for the file's owner."""
     root.require_writable_mount(file, thread)
-    if not file.is_owned_by(thread.credentials):
+    if not file.grants_owner_rights_to(thread.credentials):
         raise failure(errno.EPERM)
 
 
@@ -211,7 +211,7 @@ def _mode_after_chown(mode: int) -> int:
 def _set_times(where: FileArgument, root: Root, thread: Thread) -> Action:
     is_futimens = where.directory_index is not None and not thread.arguments[where.path_index]
     file, arguments = find_file(root, thread, DESCRIPTOR if is_futimens else where)
-    if not file.is_owned_by(thread.credentials):
+    if not file.grants_owner_rights_to(thread.credentials):
         file.require_access(thread.credentials, os.W_OK)
     root.require_writable_mount(file, thread)
     arguments |= copy_up_and_redirect(root, file, where)
