@@ -31,7 +31,7 @@ OCI_INDEX_SHAPE: Final = {
 FULL_NAME = "io.containerd.image.name"
 NAME_OR_TAG = "org.opencontainers.image.ref.name"
 """The OCI annotation that holds either a full image reference or only a tag."""
-NAMED_BY_DIGEST = re.compile(r"(?:blobs/sha256/|sha256:)?(?P<hex>[0-9a-f]{64})(?:\.json)?")
+NAMED_BY_DIGEST = re.compile(r"blobs/sha256/(?P<hex>[0-9a-f]{64})")
 
 
 @dataclass(frozen=True, slots=True)
