@@ -3,7 +3,8 @@
 The shim forks the container's first process, and the two talk over a socket:
 
 1. The shim writes `state.json`, so that this client or the next can find the process, and sends GO.
-2. The child sets itself up. With a TTY, it sends TERMINAL and the PTY's master on the way.
+2. Meanwhile the child builds its root. It waits for GO before it takes its streams. With a TTY, it
+   then sends TERMINAL and the PTY's master.
 3. The child's exec closes the socket. If the set-up fails, the child sends the error first.
 
 The shim then copies the output until the first process exits. It kills the remaining processes,
@@ -103,6 +104,8 @@ def _fork_first_process(spec: Spec, pipes: Streams | None) -> tuple[int, socket.
 
 def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) -> NoReturn:
     def open_streams() -> Streams:
+        if not shim.recv(len(GO)):
+            raise StartError("the shim has exited")
         if pipes is not None:
             return pipes
         master, peer = make_terminal("/dev/ptmx")
@@ -112,9 +115,8 @@ def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) ->
         return peer, peer, peer
 
     try:
-        prctl.die_with_parent()  # before GO, which proves that the shim was still alive then
-        if shim.recv(len(GO)):
-            become_program(spec, open_streams=open_streams)
+        prctl.die_with_parent()
+        become_program(spec, open_streams=open_streams)
     except Exception as error:  # only the shim can report it, even if it is a bug
         shim.sendall(describe(error).encode())
     finally:
@@ -135,8 +137,9 @@ def _wait_for_exec(child: socket.socket) -> int | None:
     """Let the child run its program; return the master of its PTY, if any. Raises StartError."""
     terminal = None
     error_text = b""
-    with suppress(BrokenPipeError, ConnectionResetError):  # the child was killed, which is its exit
+    with suppress(BrokenPipeError):  # the child has failed already; its error follows
         child.sendall(GO)
+    with suppress(ConnectionResetError):  # after that error, if the child has not read GO
         while True:
             data, descriptors = receive(child, READ_BYTES, descriptors_max=1)
             if not data:

@@ -1,6 +1,7 @@
 """Creates directories and files that containers see, with the same modes under any umask."""
 
 import stat
+from itertools import chain, takewhile
 from pathlib import Path
 
 from pybernetes.engine.host.owner_keeping import OwnerKeeping
@@ -13,11 +14,11 @@ FILE_MODE = 0o644
 
 def create_directory(path: Path) -> None:
     """Create a directory and its parents, unless it exists. Raises OSError."""
-    for directory in (*reversed(path.parents), path):
-        if not directory.is_dir():
-            directory.mkdir(exist_ok=True)
-            inherited_bit = directory.stat().st_mode & stat.S_ISGID
-            directory.chmod(DIRECTORY_MODE | inherited_bit)
+    missing = takewhile(lambda directory: not directory.is_dir(), chain([path], path.parents))
+    for directory in reversed(list(missing)):
+        directory.mkdir(exist_ok=True)
+        inherited_bit = directory.stat().st_mode & stat.S_ISGID
+        directory.chmod(DIRECTORY_MODE | inherited_bit)
 
 
 def create_file(path: Path) -> None:

@@ -15,8 +15,8 @@ HOST_ORIGINALS = "/.machine"
 """Holds the host's directories that `_make_writable` has covered."""
 
 
-def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> None:
-    """Attach a cloned mount, on a new directory or file if the target is missing."""
+def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> str:
+    """Attach a cloned mount, creating a missing target; return the target without symlinks."""
     target = os.path.realpath(target)
     if stat.S_ISDIR(os.fstat(clone).st_mode):
         create_directory(target, keep=keep)
@@ -24,6 +24,7 @@ def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> None:
         create_directory(os.path.dirname(target), keep=keep)
         os.close(os.open(target, os.O_CREAT | os.O_WRONLY, FILE_MODE))
     put_mount(clone, target)
+    return target
 
 
 def create_for_kernel(path: str) -> None:
@@ -39,6 +40,8 @@ def create_directory(path: str, *, keep: Sequence[str] = ()) -> None:
     A directory of the host that this process may not write to is covered with a tmpfs, unless it is
     below one of `keep`. In a volume, that would send the container's data to memory.
     """
+    if os.path.isdir(path):
+        return
     path = os.path.realpath(path)
     try:
         os.makedirs(path, DIRECTORY_MODE, exist_ok=True)

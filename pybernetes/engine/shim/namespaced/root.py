@@ -7,7 +7,8 @@ no symlink in an image or a volume can lead to the host's files.
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 
 from pybernetes.linux import capabilities, mounting, users
 from pybernetes.linux.mounting import MS
@@ -40,10 +41,20 @@ def enter_new_root(spec: Spec) -> None:
         devices.mount_dev(spec, dev)
         if spec.masked_proc and not spec.privileged:
             kernel_files.mask()
-        users.set_owner(spec.first_user)  # new mount points belong to the container's root
-        capabilities.keep_now(capabilities.ALL)  # another owner has cleared those for files
-        lay_out(spec, _MountedRoot(volumes, root_parts))
-        users.set_owner(0)
+        with _as_container_root(spec):
+            lay_out(spec, _MountedRoot(volumes, root_parts))
+
+
+@contextmanager
+def _as_container_root(spec: Spec) -> Iterator[None]:
+    """Let new files belong to root of the spec's user namespace, if it has one."""
+    if not spec.first_user:
+        yield
+        return
+    users.set_owner(spec.first_user)
+    capabilities.keep_now(capabilities.ALL)  # the new owner has cleared those for files
+    yield
+    users.set_owner(0)
 
 
 class _MountedRoot:
@@ -60,8 +71,8 @@ class _MountedRoot:
         mount_points.replace_file(path, text)
 
     def mount(self, mount: Mount) -> None:
-        mount_points.attach(self._volumes[mount], mount.target, keep=self._mounted)
-        self._mounted.append(os.path.realpath(mount.target))
+        target = mount_points.attach(self._volumes[mount], mount.target, keep=self._mounted)
+        self._mounted.append(target)
 
     def add_image_volume(self, path: str) -> None:
         self.create_directory(path)

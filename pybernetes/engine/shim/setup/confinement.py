@@ -40,14 +40,15 @@ def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
     The exec takes them from such a user, but uses them first: they may allow it to run the program,
     and under no_new_privs they are the ceiling for the program's file capabilities.
     """
-    capabilities.keep_now(capabilities.ALL)  # the switch has emptied the effective set
-    if spec.capabilities is not None and is_nested:
-        capabilities.keep_after_exec(spec.capabilities)
     if spec.mode.has_namespaces:
         # With equal capabilities, the container's processes could open this one's descriptors.
         prctl.prctl(prctl.SET_DUMPABLE, 0)
-    if _seccomp_needs_privileges(spec) and is_nested:
-        _load_seccomp(spec)
+    if is_nested:  # what `apply_before_user` had to leave out
+        capabilities.keep_now(capabilities.ALL)  # the switch has emptied the effective set
+        if spec.capabilities is not None:
+            capabilities.keep_after_exec(spec.capabilities)
+        if _seccomp_needs_privileges(spec):
+            _load_seccomp(spec)
     capabilities.keep_now(_capabilities_until_exec(spec))
 
 
@@ -61,11 +62,13 @@ def apply_last(spec: Spec) -> None:
 
 
 def _capabilities_until_exec(spec: Spec) -> Sequence[int]:
-    if os.geteuid() == 0:
-        # The exec gives root its bounding set. A gain by that would undo `die_with_parent`.
+    is_root = os.geteuid() == 0
+    if is_root and not spec.mode.has_mounts:
+        # A plain container may have failed to lower its bounding set, which the exec gives to root.
+        # Gaining capabilities by that would undo `die_with_parent`.
         return capabilities.bounding_set()
     allowed = capabilities.ALL if spec.capabilities is None else spec.capabilities
-    if spec.layers:
+    if is_root or spec.layers:
         return allowed
     # The host's private programs stay closed to the container's user.
     return [number for number in allowed if number not in OVERRIDING_CAPABILITIES]

@@ -12,7 +12,8 @@ from contextlib import suppress
 from pybernetes.linux import keyrings
 
 UMASK = 0o022
-CATCHABLE_SIGNALS = signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}
+IGNORED_BY_PYTHON = frozenset({signal.SIGPIPE, signal.SIGXFSZ})
+"""A shim keeps ignoring these, so that a failed write is an error and not its end."""
 LIMIT_KINDS = range(16)
 """All of Linux's resource limits; Python has no name for RLIMIT_LOCKS."""
 SOFT_LIMITS = {
@@ -26,6 +27,9 @@ SOFT_LIMITS = {
 def forget_shell() -> None:
     """In the fork server: reset what neither it nor a shim changes again."""
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    for number in signal.valid_signals() - IGNORED_BY_PYTHON:
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, signal.SIG_DFL)
     for kind in LIMIT_KINDS:
         _reset_soft_limit(kind)
     with suppress(OSError):  # a sandbox that forbids keyrings forbids them to containers too
@@ -37,8 +41,8 @@ def reset_umask() -> None:
 
 
 def reset_signals() -> None:
-    """Stop ignoring signals, including SIGPIPE, which Python itself ignores."""
-    for number in CATCHABLE_SIGNALS:
+    """Stop ignoring the signals that `forget_shell` has left. An exec resets handlers itself."""
+    for number in IGNORED_BY_PYTHON:
         signal.signal(number, signal.SIG_DFL)
 
 

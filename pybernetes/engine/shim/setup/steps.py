@@ -4,7 +4,7 @@ A container's first process, an `exec`, a probe and a `RUN` all take it. They di
 first process creates the namespaces and the root, which the others join. Under the tracer the steps
 make the same system calls, and the tracer answers them in place of the kernel.
 
-The fork server has already reset the limits and the signal mask (`inherited.forget_shell`).
+The fork server has already reset the shell's limits and signals (`inherited.forget_shell`).
 Source: runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
 """
 
