@@ -1,8 +1,12 @@
 """Reads an image's /etc/passwd and /etc/group. Source: passwd(5), group(5), moby/sys/user."""
 
+import errno
 import os
 from collections.abc import Iterator
 from typing import NamedTuple
+
+FILE_BYTES_MAX = 10 << 20
+"""The node agent reads these files, so an image must not decide how much memory that takes."""
 
 
 class PasswdEntry(NamedTuple):
@@ -49,6 +53,9 @@ def _read_rows(path: str, *, field_count: int) -> Iterator[list[str]]:
     """Yield the first fields of each line. Those that a line lacks are empty."""
     if not os.path.isfile(path):  # opening a FIFO would block
         return
+    if os.path.getsize(path) > FILE_BYTES_MAX:
+        text = f"{os.path.basename(path)} of the image has more than {FILE_BYTES_MAX >> 20} MiB"
+        raise OSError(errno.EFBIG, text)
     with open(path, encoding="utf-8", errors="replace") as file:
         for line in map(str.strip, file):
             if not line.startswith("#"):

@@ -2,6 +2,8 @@
 
 import os
 
+import pytest
+
 from pybernetes.engine.accounts import GroupEntry, PasswdEntry, read_group, read_passwd
 
 
@@ -20,3 +22,10 @@ def test_group_has_its_members(tmp_path):
 def test_only_a_regular_file_is_read(tmp_path):
     os.mkfifo(tmp_path / "fifo")
     assert [read_passwd(str(tmp_path / name)) for name in ("fifo", "missing", "")] == [[], [], []]
+
+
+def test_a_huge_file_is_refused(tmp_path):
+    with (tmp_path / "passwd").open("w") as file:
+        file.truncate(1 << 30)
+    with pytest.raises(OSError, match="passwd of the image has more than 10 MiB"):
+        read_passwd(str(tmp_path / "passwd"))
