@@ -92,11 +92,11 @@ def change(target: AnyPath, flags: int) -> None:
 def mount_memory(target: AnyPath, options: str) -> None:
     """Mount a tmpfs, with `noswap` if the kernel supports it."""
     try:
-        mount("tmpfs", target, "tmpfs", MS.NODEV, f"{options},noswap")
+        mount("tmpfs", target, "tmpfs", options=f"{options},noswap")
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
-        mount("tmpfs", target, "tmpfs", MS.NODEV, options)
+        mount("tmpfs", target, "tmpfs", options=options)
 
 
 def mount_overlay(

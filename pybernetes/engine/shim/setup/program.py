@@ -54,8 +54,12 @@ def _require_executable(path: str) -> None:
         checked(libc.faccessat(AT_FDCWD, _encode(path), os.X_OK, AT_EACCESS))
     except OSError as error:
         # With these two, a seccomp profile refuses the question. The exec then answers it.
-        if error.errno not in (errno.EPERM, errno.ENOSYS):
-            raise
+        if error.errno in (errno.EPERM, errno.ENOSYS):
+            return
+        if os.statvfs(_encode(path)).f_flag & os.ST_NOEXEC:  # `why` recognises these words
+            cause = f"{error.strerror}: its file system is mounted with noexec"
+            raise PermissionError(errno.EACCES, cause) from error
+        raise
 
 
 def _encode(text: str) -> bytes:
