@@ -30,7 +30,6 @@ from ..core.manifests import Blob, ImageError, digest_of, layer_names
 from ..host.container_files import run_as_root
 from .implied_directories import inherit_metadata
 from .layer_store import Staging
-from .pack import pack_layer
 from .store import EMPTY_LAYER, Store, UnpackingStore
 from .unpack_client import run_unpacker
 
@@ -121,6 +120,7 @@ async def ensure_real(
 
     The copies get names of their own, because they lack devices and the owners of symlinks.
     """
+    from .pack import pack_layer  # rarely needed, and slow to import
 
     def pack(blob: Blob) -> AsyncGenerator[bytes, None]:
         return streamed(pack_layer(store.layer(blob.digest), store.owners))
