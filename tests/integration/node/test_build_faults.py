@@ -104,6 +104,7 @@ def test_a_command_that_has_closed_its_output_ends_with_its_build(project):
     until(lambda: processes_of(project), [])
 
 
+@pytest.mark.timeout(600)  # it runs 25 commands
 def test_a_build_that_is_killed_at_any_time_changes_no_later_image(project):
     fill(project.context, 300)
     project.write(*STEPS[:2], "RUN cp -a /app /copy && rm -r /srv", STEPS[-1])
