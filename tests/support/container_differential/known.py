@@ -120,6 +120,7 @@ EVERYWHERE = (
     Rule("env KUBERNETES_(SERVICE_HOST|PORT|PORT_443_TCP|PORT_443_TCP_ADDR)", _both_have_it),
     # docs/runtimes.md, "The process runtime"
     Rule(r"limit \d+", _is_our_soft_limit),
+    Rule("status SigIgn", _ours_is("0" * 16)),  # the reference inherits what make ignores
     Rule("mount (noexec|nosuid) /dev/shm", _ours_is("1")),
     Rule("mount nodev .*", _guards_devices),
     Rule(f"mount (type|nosuid) {DEVICES}"),

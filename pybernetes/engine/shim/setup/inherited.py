@@ -9,7 +9,7 @@ import resource
 import signal
 from contextlib import suppress
 
-from pybernetes.linux import keyrings
+from pybernetes.linux import keyrings, reserved_signals
 
 UMASK = 0o022
 IGNORED_BY_PYTHON = frozenset({signal.SIGPIPE, signal.SIGXFSZ})
@@ -30,6 +30,7 @@ def forget_shell() -> None:
     for number in signal.valid_signals() - IGNORED_BY_PYTHON:
         if signal.getsignal(number) == signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL)
+    reserved_signals.stop_ignoring()
     for kind in LIMIT_KINDS:
         _reset_soft_limit(kind)
     with suppress(OSError):  # a sandbox that forbids keyrings forbids them to containers too
