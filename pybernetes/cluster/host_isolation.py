@@ -30,7 +30,10 @@ def namespace_restriction() -> Restriction | None:
 
 
 def is_traced() -> bool:
-    """Return whether this user's pods get their images and volumes from a tracer."""
+    """Return whether this user's pods get their images and volumes from a tracer.
+
+    This can hold for root too, whose files keep their real owners all the same (`owner_keeping`).
+    """
     return bool(restrictions.restriction(network=False)) and restrictions.can_trace()
 
 

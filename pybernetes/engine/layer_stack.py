@@ -10,6 +10,8 @@ import os
 import stat
 from collections.abc import Sequence
 
+from pybernetes.linux.xattrs import USER_OVERLAY
+
 WHITEOUT = ".wh."
 """The prefix of a marker file that hides the rest of its name."""
 OPAQUE_MARKER = ".wh..wh..opq"
@@ -59,7 +61,7 @@ def is_whiteout_device(mode: int, device: int) -> bool:
 
 def _overlay_attribute(path: str, name: str) -> bytes:
     try:
-        return os.getxattr(path, f"user.overlay.{name}")
+        return os.getxattr(path, USER_OVERLAY + name)
     except OSError as error:
         if error.errno not in (errno.ENODATA, errno.ENOTSUP):
             raise

@@ -17,6 +17,7 @@ else:
     O_PATH = os.O_RDONLY | os.O_NONBLOCK  # opens the file, but does not wait for a FIFO's writer
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 PATH_BYTES_MAX = 1_024
+NS_PER_S = 10**9
 ZEROS_BYTES = 1 << 20
 
 

@@ -6,8 +6,11 @@ import sys
 
 CAPABILITY = "security.capability"
 """The capabilities that a program gets when it starts."""
-OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
-"""The prefixes that overlayfs trusts: root's reads the first, others and the tracer the second."""
+TRUSTED_OVERLAY = "trusted.overlay."
+"""The prefix of the attributes that root's overlayfs reads."""
+USER_OVERLAY = "user.overlay."
+"""The prefix that a rootless overlayfs and the tracer read."""
+OVERLAY_XATTRS = (TRUSTED_OVERLAY, USER_OVERLAY)
 ACCESS_ACL = "system.posix_acl_access"
 DEFAULT_ACL = "system.posix_acl_default"
 """The ACL that the new entries of a directory get, in place of the umask."""

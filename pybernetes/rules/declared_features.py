@@ -16,11 +16,16 @@ INIT_RESIZE: Final = "InPlacePodVerticalScalingInitContainers"
 
 def required_by(spec: Any) -> tuple[str, ...]:
     """Return the features that a node must declare to run a pod."""
+    return (RESTART_ALL,) if can_restart_all(spec) else ()
+
+
+def can_restart_all(spec: Any) -> bool:
+    """Return whether any container of a pod has a RestartAllContainers rule."""
     for container in (*spec.init_containers, *spec.containers):
         for rule in container.restart_policy_rules:
             if rule.action == "RestartAllContainers":
-                return (RESTART_ALL,)
-    return ()
+                return True
+    return False
 
 
 def required_by_update(old: Any, new: Any) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from pybernetes.linux.xattrs import CAPABILITY, xattr_names
 
 from ..host import recorded_stream, tree_stream
 from ..host.owner_keeping import OwnerKeeping
-from ..images.pack import NS_PER_S, tar_header
+from ..images.pack import tar_header
 from ..images.tar_format import PAX_XATTR
 from .file_trees import TreeNode
 
@@ -64,7 +64,7 @@ def new_header(tar_type: bytes, mode: int) -> TarInfo:
     header = TarInfo()
     header.type = tar_type
     header.mode = mode
-    header.mtime = time.time_ns() // NS_PER_S
+    header.mtime = int(time.time())
     return header
 
 

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from pybernetes.linux import ownership_records
 from pybernetes.linux.users import Ids
-from pybernetes.linux.xattrs import xattr_names
+from pybernetes.linux.xattrs import TRUSTED_OVERLAY, USER_OVERLAY, xattr_names
 from pybernetes.primitives.batches import batches
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
@@ -37,9 +37,9 @@ DOWNLOADS_MAX = 3
 """Concurrent downloads per image, as in Docker."""
 POLL_INTERVAL_S = 0.1
 """Poll interval while another process unpacks a layer; flock has no notification."""
-CHUNK_BYTES = 1 << 20
+BATCH_BYTES = 1 << 20
 """How much of a layer a thread packs at once."""
-TOP_XATTRS = (ownership_records.STAT, "trusted.overlay.opaque", "user.overlay.opaque")
+TOP_XATTRS = (ownership_records.STAT, f"{TRUSTED_OVERLAY}opaque", f"{USER_OVERLAY}opaque")
 """The xattrs of a layer's top directory that `adopt` keeps."""
 
 Content = Callable[[Blob], AsyncGenerator[bytes, None]]
@@ -168,7 +168,7 @@ async def adopt(
 
 async def streamed(pieces: Pieces) -> AsyncGenerator[bytes, None]:
     """Yield in chunks what a blocking generator yields."""
-    chunks = map(b"".join, batches(pieces, CHUNK_BYTES))
+    chunks = map(b"".join, batches(pieces, BATCH_BYTES))
     with closing(pieces):
         while chunk := await in_thread(lambda: next(chunks, b"")):
             yield chunk

@@ -8,6 +8,7 @@ from pathlib import Path
 from tarfile import TarInfo
 from typing import Final
 
+from pybernetes.linux.files import NS_PER_S
 from pybernetes.linux.xattrs import OVERLAY_XATTRS
 
 from ..host import recorded_stream, tree_reader, tree_stream
@@ -33,7 +34,6 @@ TAR_TYPES: Final = {
     stat.S_IFCHR: tarfile.CHRTYPE,
     stat.S_IFBLK: tarfile.BLKTYPE,
 }
-NS_PER_S = 10**9
 
 
 def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None]:

@@ -14,13 +14,12 @@ import stat
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pybernetes.linux.files import DIRECTORY_FLAGS
-from pybernetes.linux.xattrs import OVERLAY_XATTRS, xattr_names
+from pybernetes.linux.files import DIRECTORY_FLAGS, NS_PER_S
+from pybernetes.linux.xattrs import TRUSTED_OVERLAY, USER_OVERLAY, xattr_names
 
-USER_OPAQUE_XATTR = "user.overlay.opaque"
+USER_OPAQUE_XATTR = f"{USER_OVERLAY}opaque"
 """If a copy of the store loses this xattr, files that the image has deleted come back."""
 LISTABLE = stat.S_IRUSR | stat.S_IXUSR
-NS_PER_S = 10**9
 
 
 class Seal(NamedTuple):
@@ -29,7 +28,7 @@ class Seal(NamedTuple):
     digest: str
     entries: int
     is_mirrored: bool
-    """Whether the opaque directories and whiteouts are marked with both OVERLAY_XATTRS."""
+    """Whether the opaque directories and whiteouts are marked for root and for other users."""
     opaque: int
     """The number of directories with USER_OPAQUE_XATTR, which only mirroring may raise."""
 
@@ -99,7 +98,8 @@ def _describe(name: str, info: os.stat_result) -> str:
 def _mirror(file: int | str, name: str) -> bytes:
     """Give a file both variants of an overlay xattr if it has one; return the value."""
     present = xattr_names(file)
-    trusted, user = (prefix + name for prefix in OVERLAY_XATTRS)
+    trusted = TRUSTED_OVERLAY + name
+    user = USER_OVERLAY + name
     for source, target in ((trusted, user), (user, trusted)):
         if source in present:
             value = os.getxattr(file, source)

@@ -14,6 +14,8 @@ import os
 import re
 import stat
 
+from pybernetes.linux.xattrs import TRUSTED_OVERLAY, USER_OVERLAY
+
 from ..layer_stack import OPAQUE_MARKER, WHITEOUT, is_whiteout_device
 from .layer_reader import LayerError
 
@@ -27,7 +29,7 @@ class Whiteouts:
 
     def __init__(self, *, is_for_overlay: bool, is_machine_root: bool) -> None:
         self._is_for_overlay = is_for_overlay
-        self._xattr_prefix = "trusted.overlay" if is_machine_root else "user.overlay"
+        self._xattr_prefix = TRUSTED_OVERLAY if is_machine_root else USER_OVERLAY
         self._opaque_directories: set[str] = set()
         self._xattr_whiteouts: set[str] = set()
 
@@ -46,7 +48,7 @@ class Whiteouts:
 
     def make_opaque(self, directory: str) -> None:
         try:
-            os.setxattr(directory, f"{self._xattr_prefix}.opaque", b"y")
+            os.setxattr(directory, f"{self._xattr_prefix}opaque", b"y")
         except OSError:
             if self._is_for_overlay:
                 raise
@@ -77,9 +79,9 @@ class Whiteouts:
         if directory in self._opaque_directories:
             return
         os.mknod(path)
-        os.setxattr(path, f"{self._xattr_prefix}.whiteout", b"y")
+        os.setxattr(path, f"{self._xattr_prefix}whiteout", b"y")
         # The value `x` does not make a directory opaque. It tells overlayfs to look for whiteouts.
-        os.setxattr(directory, f"{self._xattr_prefix}.opaque", b"x")
+        os.setxattr(directory, f"{self._xattr_prefix}opaque", b"x")
         self._xattr_whiteouts.add(path)
 
 

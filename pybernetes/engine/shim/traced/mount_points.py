@@ -104,8 +104,7 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
         return file.path
     parent = _create_path(root, os.fsdecode(os.path.dirname(file.path)), is_directory=True)
     # A later command must not fail because a mount point has vanished, which real mounts prevent.
-    is_start = root.container_pid == os.getpid()
-    if is_start and root.is_read_only(parent):
+    if root.is_new and root.is_read_only(parent):
         raise OSError(errno.EROFS, os.strerror(errno.EROFS), name)
     if root.on_host(file.path) == file.path:  # nothing may be created among the host's own files
         stand_in_parent = root.scratch + b"/mount-points" + parent

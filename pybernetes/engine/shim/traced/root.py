@@ -12,11 +12,10 @@ import errno
 import os
 import re
 from collections.abc import Container, Iterable
-from stat import S_ISDIR, S_ISLNK, S_IXGRP, S_IXOTH
+from stat import S_ISDIR, S_ISLNK, S_ISREG, S_IXGRP, S_IXOTH
 
 from pybernetes.linux.capabilities import DAC_OVERRIDE
 from pybernetes.linux.mounting import AT_FDCWD
-from pybernetes.linux.ownership_records import can_have_record
 
 from .actions import failure
 from .files import DELETED_SUFFIX, ResolvedFile
@@ -58,6 +57,8 @@ class Root:
     def __init__(self, *, scratch: str, has_image: bool, hostname: str, container_pid: int) -> None:
         self.scratch = os.fsencode(os.path.realpath(scratch))
         self.hostname = hostname.encode()
+        self.is_new = container_pid == os.getpid()
+        """Whether this process starts the container, instead of a command in it."""
         self.container_pid = container_pid
         """The process that stands in for PID 1."""
         self.shared_files = SharedFiles(self.scratch)
@@ -95,8 +96,8 @@ class Root:
     def require_writable_mount(self, file: ResolvedFile, thread: Thread) -> None:
         """Raise OSError if a file is on a read-only mount."""
         path = file.path
-        if file.is_descriptor and file.status.st_nlink and can_have_record(file.status.st_mode):
-            path = self.read_link(path, thread)  # pipes, devices and deleted files are exempt
+        if file.is_descriptor and file.status.st_nlink and obeys_read_only_mount(file.status):
+            path = self.read_link(path, thread)  # a deleted file has no path, and is exempt
         if self.is_read_only(path):
             raise failure(errno.EROFS)
 
@@ -276,3 +277,8 @@ def _longest_prefix(prefixes: Container[bytes], path: bytes) -> bytes:
 
 def _is_within(path: bytes, directory: bytes) -> bool:
     return path == directory or path.startswith(directory + b"/")
+
+
+def obeys_read_only_mount(status: os.stat_result) -> bool:
+    """Return whether a read-only mount stops writes to a file. Pipes and devices stay writable."""
+    return S_ISREG(status.st_mode) or S_ISDIR(status.st_mode)

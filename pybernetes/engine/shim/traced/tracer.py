@@ -66,10 +66,11 @@ def enter(spec: Spec, container_pid: int) -> None:
     `container_pid` is the tracer of the container's first process, which stands in for PID 1.
     To start a container, pass the caller's own PID.
     """
-    handlers = handlers_by_number(build_root(spec, container_pid), spec)
+    root = build_root(spec, container_pid)
+    handlers = handlers_by_number(root, spec)
     # The tracer and its tracees may inspect each other only with the same capabilities.
     capabilities.keep_now(spec.capabilities or ())
-    if container_pid == os.getpid():
+    if root.is_new:
         _become_tracee(handlers)
     else:
         _become_tracee(handlers, entered_pid=container_pid)

@@ -9,13 +9,14 @@ from datetime import datetime
 import msgspec
 
 from pybernetes.api.core_v1 import ContainerStatus, Pod, PodCondition
+from pybernetes.rules.declared_features import can_restart_all
 from pybernetes.rules.pod_resources import is_sidecar
 
 from . import resize as resizing
 from .admission import is_terminal
 from .container_status import Report
 from .plan import Inputs
-from .restarts import RESTART_ALL, reset_of
+from .restarts import reset_of
 
 BY_KUBELET = "TerminationByKubelet"
 OWNED = (
@@ -128,12 +129,7 @@ def _initialised(
 def _restarting(report: Report, phase: str) -> Iterator[tuple[str, bool, str, str]]:
     """Yield the AllContainersRestarting condition if the pod has a RestartAllContainers rule."""
     pod = report.inputs.pod
-    rules = [
-        rule.action
-        for each in (*pod.spec.init_containers, *pod.spec.containers)
-        for rule in each.restart_policy_rules
-    ]
-    if RESTART_ALL not in rules:
+    if not can_restart_all(pod.spec):
         return
     name = "AllContainersRestarting"
     if phase in ("Succeeded", "Failed"):

@@ -22,6 +22,7 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.machinery import quantity
 from pybernetes.machinery.resource import Json
+from pybernetes.rules.declared_features import can_restart_all
 from pybernetes.rules.pod_resources import CPU, is_sidecar, requested
 
 from ..volumes.ephemeral import ephemeral
@@ -32,7 +33,7 @@ from .observed import UNKNOWN, UNKNOWN_CODE
 from .plan import Inputs
 from .qos import qos_class
 from .resize import condition_deletions
-from .restarts import RESTART_ALL, restarts
+from .restarts import restarts
 
 NEVER_RAN = ContainerState(
     terminated=ContainerStateTerminated(
@@ -128,21 +129,18 @@ def _still_terminated(pod: Pod, inits: Statuses) -> Statuses:
 
     Differs: a kubelet reports no status at all until it has finished.
     """
-    spec, reported = pod.spec, {each.name: each for each in pod.status.init_container_statuses}
-    rules = (
-        x for each in (*spec.init_containers, *spec.containers) for x in each.restart_policy_rules
-    )
-    may_restart_all = any(each.action == RESTART_ALL for each in rules)
+    if can_restart_all(pod.spec):
+        return inits
+    reported = {status.name: status for status in pod.status.init_container_statuses}
 
     def shown(container: Container, new: ContainerStatus) -> ContainerStatus:
         old = reported.get(new.name, new)
-        if new.state.terminated or old.state.terminated is None or may_restart_all:
+        if new.state.terminated or old.state.terminated is None:
             return new
-        return (
-            new if restarts(container, spec.restart_policy, old.state.terminated.exit_code) else old
-        )
+        may_restart = restarts(container, pod.spec.restart_policy, old.state.terminated.exit_code)
+        return new if may_restart else old
 
-    return tuple(map(shown, spec.init_containers, inits))
+    return tuple(map(shown, pod.spec.init_containers, inits))
 
 
 def _aborted(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:

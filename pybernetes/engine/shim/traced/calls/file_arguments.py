@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable
 from typing import NamedTuple
 
-from pybernetes.linux.mounting import AT_FDCWD
+from pybernetes.linux.mounting import AT_EMPTY_PATH, AT_FDCWD
 
 from ..actions import Action, NewArguments, failure
 from ..files import ResolvedFile
@@ -19,7 +19,6 @@ from ..thread import Thread, as_int
 
 AT_SYMLINK_NOFOLLOW = 0x100
 AT_SYMLINK_FOLLOW = 0x400
-AT_EMPTY_PATH = 0x1000
 
 HandlerWithRoot = Callable[[Root, Thread], Action]
 

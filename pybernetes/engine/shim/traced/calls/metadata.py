@@ -21,7 +21,7 @@ from ..actions import Action, Rewrite, failure
 from ..credentials import Credentials
 from ..files import NODE_UID, RECORDED_CAPABILITY, ResolvedFile
 from ..processors import CPU, STATX_LAYOUT, StatLayout
-from ..root import Root
+from ..root import Root, obeys_read_only_mount
 from ..thread import Thread, as_int, as_unsigned
 from .file_arguments import (
     AT_SYMLINK_NOFOLLOW,
@@ -133,7 +133,7 @@ def _access(where: FileArgument, root: Root, thread: Thread) -> Action:
         file.require_access(thread.credentials, access)
     else:
         file.require_access(thread.credentials.as_real_user(), access)
-    if access & os.W_OK and can_have_record(status.st_mode):
+    if access & os.W_OK and obeys_read_only_mount(status):
         root.require_writable_mount(file, thread)
     if libc.access(file.host_path, access) < 0:  # the node's user needs the access too
         return -ctypes.get_errno()
