@@ -4,7 +4,7 @@
 starts from another stage or from an image (`bases.py`). `core` turns each instruction into new
 settings and, if it changes files, into a step. `layering.py` makes the step's layer:
 
-- COPY, ADD and WORKDIR (`copying.py`) read the context or other layers (`file_trees.py`), and give
+- COPY, ADD and WORKDIR (`copying.py`) read the context or other layers (`selection.py`), and give
   each file its place in the image (`placement.py`). The result is a tar stream (`layer_tar.py`),
   which the store unpacks like any other layer.
 - RUN (`running.py`) starts a container with the step's mounts (`run_mounts.py`). `changes.py` turns

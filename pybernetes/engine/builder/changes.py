@@ -15,9 +15,9 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.xattrs import xattr_names
 
 from ..host import container_files
+from ..images.file_trees import FileTree
 from ..images.symlinks import parent_of
 from ..images.whiteouts import hide_with_marker
-from .file_trees import FileTree
 from .path_limits import check_name, check_path_depth
 
 KERNEL_DIRECTORIES = ("dev", "proc", "sys")

@@ -6,9 +6,9 @@ from typing import TypeVar
 from pybernetes.linux.users import Ids
 
 from ..accounts import GroupEntry, PasswdEntry, read_group, read_passwd
+from ..images.file_trees import FileTree
 from .core.permissions import parse_id
 from .core.steps import Copy
-from .file_trees import FileTree
 
 ROOT = Ids(uid=0, gid=0)
 Account = TypeVar("Account", PasswdEntry, GroupEntry)

@@ -20,13 +20,13 @@ from pathlib import Path
 from tarfile import TarInfo
 from typing import IO
 
-from ..host.owner_keeping import REAL_OWNERS
+from ..images.file_trees import FileTree, TreeNode, empty_tree
 from ..images.pack import make_hard_link
 from ..images.symlinks import parent_of
 from ..images.tar_format import read_members
+from . import selection
 from .core.patterns import IgnoreRules, clean_path, has_wildcard
 from .core.steps import Copy
-from .file_trees import FileTree, TreeNode, image_tree
 from .headers import header_of_file, header_of_member, new_header
 from .layer_tar import LayerTar, Member
 from .path_limits import check_path_depth
@@ -49,9 +49,8 @@ def tar_of_step(
 
 def tar_of_path(origin: FileTree, path: str, *, destination: str) -> LayerTar:
     """Return a layer with only one file or directory, as it is. Raises ValueError."""
-    resolved, node = origin.require(clean_path(path))
-    empty_image = image_tree([], REAL_OWNERS)
-    placement = Placement(Copy(destination=destination), empty_image)
+    resolved, node = selection.require(origin, clean_path(path))
+    placement = Placement(Copy(destination=destination), empty_tree())
     return LayerTar(_TreeCopy(origin, placement).copy(resolved, node, destination))
 
 
@@ -77,15 +76,15 @@ class _Copier:
     def _copy_source(self, source: str) -> Iterator[Member]:
         # A wildcard may match nothing, but the directories before it must exist.
         literal_names = takewhile(lambda name: not has_wildcard(name), source.split("/"))
-        self._origin.require(clean_path("/".join(literal_names)))
+        selection.require(self._origin, clean_path("/".join(literal_names)))
         if self._step.keeps_parents:
             yield from self._copy_with_parents(source)
         else:
-            for path in self._origin.glob(source):
+            for path in selection.glob(self._origin, source):
                 yield from self._copy_path(path)
 
     def _copy_path(self, path: str) -> Iterator[Member]:
-        resolved, node = self._origin.require(path)
+        resolved, node = selection.require(self._origin, path)
         name = posixpath.basename(path)
         excludes = IgnoreRules(self._step.excludes)
         if node.is_directory:
@@ -108,8 +107,8 @@ class _Copier:
         directories, _, rest = source.partition(PIVOT)
         pattern = clean_path(rest)
         all_but_matches = ["**", f"!{pattern}"] if pattern else []
-        for directory in self._origin.glob(directories):
-            resolved, _node = self._origin.require(directory)
+        for directory in selection.glob(self._origin, directories):
+            resolved, _node = selection.require(self._origin, directory)
             excludes = IgnoreRules([*all_but_matches, *self._step.excludes])
             yield from self._copy_content(resolved, excludes)
 
@@ -117,7 +116,7 @@ class _Copier:
         """Copy what is in a directory. The destination keeps its own owner and mode."""
         step = self._step
         yield from self._placement.make_directories(step.destination, chmod=step.mode)
-        tree = self._origin.without(excludes, below=directory)
+        tree = selection.without(self._origin, excludes, below=directory)
         tree_copy = _TreeCopy(tree, self._placement, chmod=step.mode)
         yield from tree_copy.copy_children(directory, self._placement.resolve(step.destination))
 

@@ -11,9 +11,9 @@ from pybernetes.linux.xattrs import CAPABILITY, xattr_names
 
 from ..host import recorded_stream, tree_stream
 from ..host.owner_keeping import OwnerKeeping
+from ..images.file_trees import TreeNode
 from ..images.pack import tar_header
 from ..images.tar_format import PAX_XATTR
-from .file_trees import TreeNode
 
 
 def header_of_file(node: TreeNode, status: os.stat_result, owners: OwnerKeeping | None) -> TarInfo:

@@ -11,8 +11,8 @@ from pybernetes.linux import users
 from pybernetes.linux.users import Ids
 
 from ..host.owner_keeping import OwnerKeeping
+from ..images.file_trees import FileTree, image_tree
 from ..images.store import StoredImage, UnpackingStore
-from .file_trees import FileTree, image_tree
 from .progress import Progress
 
 ADVICE = "build as root, or widen your ranges in /etc/subuid and /etc/subgid"

@@ -19,6 +19,7 @@ from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import check_layer_count, digest_of
 from ..images import layers
+from ..images.file_trees import FileTree, image_tree
 from ..images.pack import pack_layer
 from ..images.store import EMPTY_LAYER
 from ..images.unpack_client import FREE_BYTES_MIN, run_unpacker
@@ -26,7 +27,6 @@ from .cache import CachedStep, cache_key, layer_kind
 from .copying import tar_of_path, tar_of_step
 from .core.mounts import RunMount
 from .core.steps import Copy, Run, Step
-from .file_trees import FileTree, image_tree
 from .id_range import warn_of_lost_ids
 from .layer_tar import LayerTar
 from .running import fit_for_overlay, run_step

@@ -13,12 +13,12 @@ import tarfile
 from collections.abc import Iterator
 from tarfile import TarInfo
 
+from ..images.file_trees import FileTree, TreeNode
 from ..images.symlinks import parent_of, resolve_in_root
 from .chown import resolve_owner
 from .core.patterns import clean_path
 from .core.permissions import apply_chmod
 from .core.steps import Copy
-from .file_trees import FileTree, TreeNode
 from .headers import header_of_file, new_header
 from .layer_tar import Member
 

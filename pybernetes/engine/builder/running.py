@@ -14,13 +14,13 @@ from pybernetes.uninterrupted import finish, in_thread
 
 from .. import spec
 from ..container import Container
+from ..images.file_trees import image_tree
 from ..logs import CHUNK_BYTES, POLL_S, LogReader
 from ..shim.namespaced.overlays import overlay_options
 from ..stopping import stop
 from .changes import new_mount_points, reduce_to_layer
 from .core.mounts import RunMount
 from .core.steps import Run
-from .file_trees import image_tree
 from .progress import Progress
 from .run_mounts import HOSTNAME, MountSources
 from .workspace import Request, Workspace

@@ -17,7 +17,9 @@ from dataclasses import replace
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core.manifests import ImageError
+from ..images.file_trees import FileTree
 from ..spec import StartError
+from . import selection
 from .bases import BaseImages
 from .cache import CachedStep
 from .core.errors import BuildError
@@ -25,7 +27,6 @@ from .core.instructions import Instruction, parse_instructions
 from .core.patterns import clean_path, has_wildcard
 from .core.settings import Settings
 from .core.steps import Copy, Step, parse_step
-from .file_trees import FileTree
 from .layering import RootFs, ensure_layer
 from .platforms import PLATFORM_ARGS, check_platform
 from .running import PROXY_VARIABLES
@@ -203,7 +204,7 @@ def _parse_triggers(base: Settings, from_line: int) -> list[Instruction]:
 def _require_sources(step: Copy, context: FileTree) -> None:
     for source in step.sources:
         if not has_wildcard(source):
-            context.require(clean_path(source))
+            selection.require(context, clean_path(source))
 
 
 @contextmanager

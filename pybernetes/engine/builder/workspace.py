@@ -7,13 +7,14 @@ from pathlib import Path
 from pybernetes.primitives.dataclass import dataclass
 
 from ..client import Engine
+from ..images.file_trees import FileTree
 from ..images.store import UnpackingStore
 from ..spec import Mode
 from .cache import BuildCache
 from .core.dockerfile import Dockerfile
 from .core.patterns import IgnoreRules
-from .file_trees import FileTree, context_tree
 from .progress import Progress
+from .selection import context_tree
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,6 +9,7 @@ Where they are kept:
 
 - `store`: the names and configs of one cluster's images
 - `layer_store`: the layers, which clusters share at a `location`, and whose `seals` reveal damage
+- `file_trees` reads the files of stored layers, without mounting them
 
 How a tar archive (`tar_format`) becomes a layer:
 

@@ -7,9 +7,9 @@ import os
 from pathlib import Path
 
 from pybernetes.engine import spec as engine
-from pybernetes.engine.builder.file_trees import image_tree
 from pybernetes.engine.container_user import with_resolved_user
 from pybernetes.engine.host.owner_keeping import OwnerKeeping
+from pybernetes.engine.images.file_trees import image_tree
 from pybernetes.engine.spec import Spec
 
 from ..protocol import StartError

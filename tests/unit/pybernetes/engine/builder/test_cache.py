@@ -9,8 +9,8 @@ from pybernetes.engine.builder.copying import tar_of_step
 from pybernetes.engine.builder.core.instructions import parse_instructions
 from pybernetes.engine.builder.core.settings import Settings
 from pybernetes.engine.builder.core.steps import parse_step
-from pybernetes.engine.builder.file_trees import image_tree
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
+from pybernetes.engine.images.file_trees import image_tree
 
 pytestmark = pytest.mark.invariant
 

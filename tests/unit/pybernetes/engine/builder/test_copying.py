@@ -15,8 +15,9 @@ from pybernetes.engine.builder.core.errors import BuildError
 from pybernetes.engine.builder.core.patterns import IgnoreRules
 from pybernetes.engine.builder.core.settings import Settings
 from pybernetes.engine.builder.core.steps import parse_step
-from pybernetes.engine.builder.file_trees import context_tree, image_tree
+from pybernetes.engine.builder.selection import context_tree
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
+from pybernetes.engine.images.file_trees import image_tree
 from tests.support.image_layers import Entry, layer
 
 GROUP = os.getegid()

@@ -1,17 +1,16 @@
-"""Read-only views of the context and of an image's layers, which no symlink can leave.
+"""Read-only views of an image's layers and of a build's context, which no symlink can leave.
 
 A path is absolute and has no trailing slash, so the root is the empty string.
 """
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from ..host.owner_keeping import OwnerKeeping
-from ..images.symlinks import resolve_in_root
+from ..host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from ..layer_stack import visible_entries
-from .core.patterns import IgnoreRules, Pattern, clean_path, has_wildcard
+from .symlinks import resolve_in_root
 
 
 class TreeNode(NamedTuple):
@@ -51,8 +50,8 @@ class FileTree:
     def __init__(
         self, root: TreeNode, list_directory: ListDirectory, *, owners: OwnerKeeping | None
     ) -> None:
-        self._root = root
-        self._list_directory = list_directory
+        self.root = root
+        self.list_directory = list_directory
         self.owners = owners
         """How the files' owners are kept; None for the context, whose files count as root's."""
         self._latest_by_depth: dict[int, _Listing] = {}
@@ -65,14 +64,14 @@ class FileTree:
         if latest and latest.path == path:
             return latest.children
         node = self.get(path)
-        children = self._list_directory(path, node) if node and node.is_directory else {}
+        children = self.list_directory(path, node) if node and node.is_directory else {}
         self._latest_by_depth[depth] = _Listing(path, children)
         return children
 
     def get(self, path: str) -> TreeNode | None:
         """Look up a path, following no symlink."""
         if not path:
-            return self._root
+            return self.root
         parent, _, name = path.rpartition("/")
         return self.children(parent).get(name)
 
@@ -84,61 +83,13 @@ class FileTree:
         """Look up a path, following all symlinks. Raises ValueError."""
         return self.get(self.resolve(path))
 
-    def require(self, path: str) -> tuple[str, TreeNode]:
-        """Return the resolved path of a file, and its node. Raises ValueError if it is missing."""
-        resolved = self.resolve(path)
-        if node := self.get(resolved):
-            return resolved, node
-        name = path.removeprefix("/")
-        if self.owners is None:
-            raise ValueError(f"{name} is not in the context, or .dockerignore excludes it")
-        raise ValueError(f"{name} is not in the stage or image")
-
-    def glob(self, source: str) -> list[str]:
-        """Return the paths that a source of COPY names. Raises ValueError."""
-        if not has_wildcard(source):
-            return [clean_path(source)]
-        paths = [""]
-        for component in clean_path(source).split("/")[1:]:
-            pattern = Pattern(component)
-            paths = [
-                f"{directory}/{name}"
-                for directory in map(self.resolve, paths)
-                for name in sorted(self.children(directory))
-                if pattern.matches(name)
-            ]
-        return paths
-
-    def without(self, rules: IgnoreRules, *, below: str = "") -> "FileTree":
-        """Return the tree without the files that rules exclude, relative to a directory."""
-
-        def is_kept(path: str, node: TreeNode) -> bool:
-            if not path.startswith(f"{below}/"):
-                return True
-            relative_path = path.removeprefix(f"{below}/")
-            if not rules.excludes(relative_path):
-                return True
-            # An excluded directory stays if an exception keeps one of its files.
-            may_have_exception = node.is_directory and rules.may_include_below(relative_path)
-            return may_have_exception and any(kept_children(path, node))
-
-        def kept_children(path: str, directory: TreeNode) -> Iterator[tuple[str, TreeNode]]:
-            for name, child in self._list_directory(path, directory).items():
-                if is_kept(f"{path}/{name}", child):
-                    yield name, child
-
-        def list_directory(path: str, directory: TreeNode) -> dict[str, TreeNode]:
-            return dict(kept_children(path, directory))
-
-        return FileTree(self._root, list_directory, owners=self.owners)
-
     def _read_link(self, path: str) -> str:
         node = self.get(path)
         return node.link_target if node else ""
 
 
-def context_tree(context: Path, rules: IgnoreRules, hidden: Sequence[Path]) -> FileTree:
-    """Return the context as it is from now on, without the `hidden` directories of the host."""
+def directory_tree(top: Path, hidden: Sequence[Path]) -> FileTree:
+    """Return a directory of the host as it is from now on, without the `hidden` ones below it."""
     hidden_paths = {os.path.realpath(path) for path in hidden}
 
     def list_directory(_path: str, directory: TreeNode) -> dict[str, TreeNode]:
@@ -146,8 +97,8 @@ def context_tree(context: Path, rules: IgnoreRules, hidden: Sequence[Path]) -> F
             shown = [entry for entry in entries if entry.path not in hidden_paths]
         return {entry.name: _node_of([entry]) for entry in shown}
 
-    root = TreeNode([os.path.realpath(context)], is_directory=True)
-    return FileTree(root, list_directory, owners=None).without(rules)
+    root = TreeNode([os.path.realpath(top)], is_directory=True)
+    return FileTree(root, list_directory, owners=None)
 
 
 def image_tree(layers: Sequence[Path], owners: OwnerKeeping) -> FileTree:
@@ -159,6 +110,11 @@ def image_tree(layers: Sequence[Path], owners: OwnerKeeping) -> FileTree:
 
     root = TreeNode([str(layer) for layer in layers], is_directory=True)
     return FileTree(root, list_directory, owners=owners)
+
+
+def empty_tree() -> FileTree:
+    """Return a tree without files, like the image `scratch`."""
+    return image_tree([], REAL_OWNERS)
 
 
 def _node_of(entries: Sequence[os.DirEntry[str]]) -> TreeNode:
