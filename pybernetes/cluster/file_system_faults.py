@@ -4,7 +4,6 @@ import errno
 import os
 import stat
 from enum import Enum, auto
-from functools import partial
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
@@ -46,17 +45,15 @@ def find_faults(directory: Path) -> list[Fault]:
 
 
 def _refuses_chown(directory: Path) -> bool:
-    return namespaces.succeeds(partial(_prove_chown_refusal, directory))
+    """Try a chown as root, in a fork. A trial that cannot be made counts as no refusal."""
 
+    def is_refused() -> bool:
+        if not privileges.is_root():
+            users.enter_own()
+        has_other_user = min(users.last_ids()) >= OTHER_ID
+        return has_other_user and not _can_give_file_away(directory)
 
-def _prove_chown_refusal(directory: Path) -> None:
-    """Become root, and try a chown. Raises OSError if it works, or if it cannot be tried."""
-    if not privileges.is_root():
-        users.enter_own()
-    if min(users.last_ids()) < OTHER_ID:
-        raise OSError("there is no other user to give a file to")
-    if _can_give_file_away(directory):
-        raise OSError("chown works")
+    return namespaces.is_true_in_fork(is_refused)
 
 
 def _can_give_file_away(directory: Path) -> bool:

@@ -31,11 +31,21 @@ def enter(namespace: int | str | os.PathLike[str]) -> None:
 
 def succeeds(work: Callable[[], object]) -> bool:
     """Return whether `work` raises nothing. It runs in a fork, so this process stays as it is."""
+
+    def finishes() -> bool:
+        work()
+        return True
+
+    return is_true_in_fork(finishes)
+
+
+def is_true_in_fork(predicate: Callable[[], bool]) -> bool:
+    """Return the result of a predicate that may change its process. An exception means False."""
     child = os.fork()
     if child == 0:
         try:
-            work()
-            os._exit(0)
+            if predicate():
+                os._exit(0)
         finally:
             os._exit(1)
     _, status = os.waitpid(child, 0)

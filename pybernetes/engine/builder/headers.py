@@ -7,6 +7,7 @@ import time
 from tarfile import TarInfo
 
 from pybernetes.linux import ownership_records
+from pybernetes.linux.files import NS_PER_S
 from pybernetes.linux.xattrs import CAPABILITY, xattr_names
 
 from ..host import recorded_stream, tree_stream
@@ -64,7 +65,7 @@ def new_header(tar_type: bytes, mode: int) -> TarInfo:
     header = TarInfo()
     header.type = tar_type
     header.mode = mode
-    header.mtime = int(time.time())
+    header.mtime = time.time_ns() // NS_PER_S
     return header
 
 

@@ -19,18 +19,19 @@ from pybernetes.engine.host import (
     recorded_stream,
     recorded_volumes,
     tree_reader,
-    tree_stream,
     tree_writer,
     volume_owners,
 )
 from pybernetes.engine.host.owner_keeping import OwnerKeeping, detect_owner_keeping
+from pybernetes.engine.host.tree_stream import FileChunk, FileHeader, TreeItem
 from pybernetes.linux import users
 from pybernetes.linux.files import stop_inheritance, sync_file_system
 
 from . import parts
 
 SIZE: Final = "volume-bytes"
-REAL_IDS: Final = (volume_owners.ATTRIBUTE.encode(), b"")
+MARK_XATTR: Final = volume_owners.ATTRIBUTE.encode()
+"""The attribute of a PV's directory that says whether its files have their real owners."""
 IS_HOST_ROOT: Final = privileges.is_host_root()
 """Known before this program enters a user namespace."""
 FREE_BYTES_MIN: Final = 64 << 20
@@ -45,30 +46,38 @@ def pack(data_dir: Path) -> None:
     """
     size_bytes = 0
 
-    def marked(
-        records: Iterable[tree_stream.TreeItem], marks: dict[str, bytes]
-    ) -> Iterator[tree_stream.TreeItem]:
+    def marked(items: Iterable[TreeItem], marks: dict[str, bytes]) -> Iterator[TreeItem]:
         nonlocal size_bytes
-        for each in records:
-            if isinstance(each, tree_stream.FileChunk):
-                size_bytes += len(each.content)
-            elif each.depth == 0 and not stat.S_ISDIR(each.mode):
-                raise OSError(f"the PV {os.fsdecode(each.name)} is not a directory")
-            elif each.depth == 0 and REAL_IDS[0] not in dict(each.xattrs):
-                mark = marks.get(os.fsdecode(each.name), REAL_IDS[1] if IS_HOST_ROOT else None)
-                each.xattrs += [] if mark is None else [(REAL_IDS[0], mark)]
-            yield each
+        for item in items:
+            if isinstance(item, FileChunk):
+                size_bytes += len(item.content)
+            elif item.depth == 0:
+                _mark_for_archive(item, marks)
+            yield item
 
-    roots = {each: os.listdir(each) for each in sorted(data_dir.glob("nodes/node-*/local-volumes"))}
+    roots = {root: os.listdir(root) for root in sorted(data_dir.glob("nodes/node-*/local-volumes"))}
     now_ns = time.time_ns()
     for root, listed in roots.items():
         names = [name for name in listed if not name.startswith(".")]
         part = f"volumes-{root.parent.name.removeprefix('node-')}"
         recorded = [name for name in names if recorded_volumes.marker(root / name).exists()]
         marks = {name: recorded_volumes.owners_mark(root / name) for name in recorded}
-        records = recorded_stream.as_seen(tree_reader.read_trees(root, names, now_ns), marks)
-        parts.emit_values(part, marked(records, marks))
+        items = recorded_stream.as_seen(tree_reader.read_trees(root, names, now_ns), marks)
+        parts.emit_values(part, marked(items, marks))
     parts.emit_values(SIZE, [size_bytes])
+
+
+def _mark_for_archive(volume: FileHeader, marks: dict[str, bytes]) -> None:
+    """Add the mark that a PV has only by implication. `marks` has those of the tracer's PVs."""
+    name = os.fsdecode(volume.name)
+    if not stat.S_ISDIR(volume.mode):
+        raise OSError(f"the PV {name} is not a directory")
+    if _mark_of(volume) is not None:
+        return
+    if name in marks:
+        volume.xattrs.append((MARK_XATTR, marks[name]))
+    elif IS_HOST_ROOT:
+        volume.xattrs.append((MARK_XATTR, volume_owners.REAL_IDS))
 
 
 def unpack(data_dir: Path, source: parts.Source) -> None:
@@ -84,12 +93,12 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
             refused.append(f"{path!r} ({error.strerror})")
 
     owners = detect_owner_keeping()
-    record: Any = tree_stream.TreeItem
+    item_type: Any = TreeItem
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
         stop_inheritance(root)
-        tree_writer.write_trees(root, _for_this_user(source.values(part, record), owners), note)
+        tree_writer.write_trees(root, _for_this_user(source.values(part, item_type), owners), note)
         if owners.are_recorded:
             for volume in root.iterdir():
                 recorded_volumes.mark(volume)
@@ -98,35 +107,44 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
 
 
-def _for_this_user(
-    records: Iterable[tree_stream.TreeItem], owners: OwnerKeeping
-) -> Iterator[tree_stream.TreeItem]:
+def _for_this_user(items: Iterable[TreeItem], owners: OwnerKeeping) -> Iterator[TreeItem]:
     """Give files the nearest IDs that this process has, or records, and mark the PVs."""
     last_uid, last_gid = users.last_ids()
     may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not owners.are_recorded
-    mark = None
-    for each in records:
-        if isinstance(each, tree_stream.FileHeader):
-            mark = dict(each.xattrs).get(REAL_IDS[0]) if each.depth == 0 else mark
-            if owners.are_recorded:  # with ONE_OWNER, root's files belong to the container's user
-                has_owner = mark == REAL_IDS[1] or bool(mark and each.uid)
-                recorded_stream.record(each, has_owner=has_owner)
-            each.uid = min(each.uid, last_uid) if may_chown else os.geteuid()
-            each.gid = min(each.gid, last_gid) if may_chown else os.getegid()
-            if each.depth == 0:
-                _mark(each, has_ids=may_chown and last_uid > 0)
-        yield each
+    saved_mark = None
+    for item in items:
+        if isinstance(item, FileHeader):
+            if item.depth == 0:
+                saved_mark = _mark_of(item)
+                _mark_for_this_user(item, has_ids=may_chown and last_uid > 0)
+            if owners.are_recorded:
+                recorded_stream.record(item, has_owner=_has_owner(item, saved_mark))
+            item.uid = min(item.uid, last_uid) if may_chown else os.geteuid()
+            item.gid = min(item.gid, last_gid) if may_chown else os.getegid()
+        yield item
 
 
-def _mark(volume: tree_stream.FileHeader, *, has_ids: bool) -> None:
+def _has_owner(file: FileHeader, mark: bytes | None) -> bool:
+    """Return whether a file's IDs are those of the user that wrote it, given its PV's mark."""
+    if mark == volume_owners.ONE_OWNER:  # root's files belong to the container's user
+        return file.uid != 0
+    return mark == volume_owners.REAL_IDS
+
+
+def _mark_for_this_user(volume: FileHeader, *, has_ids: bool) -> None:
+    """Replace a PV's mark. Without one, root's PVs have real IDs, and other users' do not."""
     if not stat.S_ISDIR(volume.mode):
         raise ValueError(f"the PV {os.fsdecode(volume.name)!r} is not a directory")
-    had_ids = REAL_IDS in volume.xattrs
-    volume.xattrs = [each for each in volume.xattrs if each[0] != REAL_IDS[0]]
+    had_ids = _mark_of(volume) == volume_owners.REAL_IDS
+    volume.xattrs = [(name, value) for name, value in volume.xattrs if name != MARK_XATTR]
     if IS_HOST_ROOT and not had_ids:
-        volume.xattrs.append((REAL_IDS[0], volume_owners.ONE_OWNER))
+        volume.xattrs.append((MARK_XATTR, volume_owners.ONE_OWNER))
     elif had_ids and has_ids and not IS_HOST_ROOT:
-        volume.xattrs.append(REAL_IDS)
+        volume.xattrs.append((MARK_XATTR, volume_owners.REAL_IDS))
+
+
+def _mark_of(volume: FileHeader) -> bytes | None:
+    return dict(volume.xattrs).get(MARK_XATTR)
 
 
 if __name__ == "__main__":
