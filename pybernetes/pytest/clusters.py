@@ -3,12 +3,12 @@
 import asyncio
 import os
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from importlib import import_module
 from itertools import count
 from pathlib import Path
-from tempfile import mkdtemp
+from tempfile import gettempdir
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -299,12 +299,19 @@ def _protect_mounts(data_dir: Path) -> None:
     The directory is first moved out of pytest's, whose later removal would cross the mount.
     """
     if mounting.below(data_dir):
-        refuge = Path(mkdtemp(prefix="pybernetes-mounted-"))
-        try:
-            data_dir.rename(refuge)
-        except OSError:  # --basetemp is on another file system
-            refuge.rmdir()
-        require_no_mounts(data_dir, refuge)
+        require_no_mounts(_move_from_pytest(data_dir))
+
+
+def _move_from_pytest(data_dir: Path) -> Path:
+    """Rename a directory to a place that pytest does not clean; return where it is then.
+
+    A rename cannot leave a file system, so with --basetemp on another one, the place is the
+    outermost parent that allows it.
+    """
+    for parent in (Path(gettempdir()), *reversed(data_dir.parents)):
+        with suppress(OSError):  # it is on another file system, or not writable
+            return data_dir.rename(parent / f"pybernetes-mounted-{os.urandom(4).hex()}")
+    return data_dir
 
 
 def _require_linux(what: str) -> None:

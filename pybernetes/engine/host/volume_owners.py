@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux import mounting
 from pybernetes.linux.users import Ids
 
 ATTRIBUTE: Final = "user.pybernetes.real-ids"
@@ -52,9 +53,14 @@ def mark_if_empty(volume: Path) -> None:
 def convert(volume: Path, old: Ids, new: Ids) -> None:
     """Give the files of one user and group to another, and then update the mark. Raises OSError.
 
-    An interrupted conversion is repeated. Symlinks are never followed.
+    An interrupted conversion is repeated. Symlinks are never followed, and what is mounted in the
+    volume keeps its owners.
     """
-    for _, subdirectories, files, directory in os.fwalk(volume):
+    top = volume.parent.resolve() / volume.name  # as the mount table has it
+    mount_points = {mount.path for mount in mounting.below(top)}
+    for path, subdirectories, files, directory in os.fwalk(top):
+        for names in (subdirectories, files):
+            names[:] = [name for name in names if f"{path}/{name}" not in mount_points]
         for name in (".", *files, *subdirectories):  # these include symlinks to directories
             with suppress(FileNotFoundError):  # a running container has removed it
                 info = os.stat(name, dir_fd=directory, follow_symlinks=False)

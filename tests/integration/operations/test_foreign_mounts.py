@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.engine.host import volume_owners
 from pybernetes.linux import mounting
-from pybernetes.linux.removal import ForeignMountError
+from pybernetes.linux.removal import ForeignMountError, remove_tree
+from pybernetes.linux.users import Ids
 from pybernetes.pytest import Clusters
 from tests.support.data_histories.clusters import Cluster, Refused, user_of
 from tests.support.gvisor import in_gvisor
@@ -79,8 +81,18 @@ def test_a_deleted_pv_stays_until_its_mount_is_gone(share):
     assert (share / "data").read_text() == "precious"
 
 
-def test_a_test_cluster_with_a_mount_is_taken_from_pytest(tmp_path, share):
-    clusters = Clusters(tmp_path)
+def test_a_mount_keeps_its_owners_when_a_pv_gets_real_ids(tmp_path, share):
+    volume = tmp_path / "pv"
+    (volume / "own").mkdir(parents=True)
+    with bound(share, volume / "own/data set"):
+        volume_owners.convert(volume, old=Ids(0, 0), new=Ids(999, 999))
+    owners = [path.stat().st_uid for path in (volume / "own", share, share / "data")]
+    assert owners == [999, 0, 0]
+
+
+def close_test_cluster_with_mount(basetemp, share):
+    """Return the place of the cluster's directory, as the error names it."""
+    clusters = Clusters(basetemp)
     cluster = clusters.in_processes()
     (cluster.spec.data_dir / "dataset").mkdir()
     mounting.mount(str(share), cluster.spec.data_dir / "dataset", flags=mounting.MS.BIND)
@@ -88,7 +100,19 @@ def test_a_test_cluster_with_a_mount_is_taken_from_pytest(tmp_path, share):
         clusters.close()
     mount_point = Path(re.search(r"mounted on (.*/dataset)", str(refusal.value))[1])
     mounting.unmount(mount_point)
-    assert not mount_point.is_relative_to(tmp_path.parent)
+    remove_tree(mount_point.parent)
+    return mount_point.parent
+
+
+def test_a_test_cluster_with_a_mount_is_taken_from_pytest(tmp_path, share):
+    assert not close_test_cluster_with_mount(tmp_path, share).is_relative_to(tmp_path.parent)
+
+
+def test_it_is_also_taken_from_a_basetemp_on_another_mount(tmp_path, share):
+    disk = tmp_path / "disk"
+    (tmp_path / "content/basetemp").mkdir(parents=True)
+    with bound(tmp_path / "content", disk):
+        assert close_test_cluster_with_mount(disk / "basetemp", share).parent == disk
 
 
 @pytest.mark.needs("runsc")
