@@ -199,5 +199,5 @@ def _count_oom_kills(path: str) -> int:
 
 def _write_record(path: str, record: Started | Exited) -> None:
     with open(f"{path}.partial", "w") as file:
-        json.dump(record._asdict(), file)
+        file.write(json.dumps(record._asdict()))
     os.rename(f"{path}.partial", path)

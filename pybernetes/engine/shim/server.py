@@ -33,7 +33,9 @@ def serve() -> None:
     os.chdir("/")
     inherited.forget_shell()
     prctl.set_name("pybernetes-shim")
-    host_secrets.can_mask()  # so that the forks inherit the cached result
+    # What all forks need is computed here, because a fork copies each page that it touches.
+    host_secrets.can_mask()  # the result is cached
+    arguments = _find_arguments()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
     # A collection in a fork would write to the shared pages, and thereby copy them.
     gc.disable()
@@ -46,17 +48,17 @@ def serve() -> None:
         with socket.socket(fileno=descriptors[0]) as client:
             if os.fork() == 0:
                 control.close()
-                _handle(client)
+                _handle(client, arguments)
                 os._exit(0)
 
 
-def _handle(client: socket.socket) -> None:
+def _handle(client: socket.socket, arguments: memoryview) -> None:
     _detach_from_server()
     try:
         request, descriptors = read_request(client)
     except EOFError:  # the client has exited or cancelled the request
         return
-    _set_command_line(request["verb"], request["directory"])
+    _overwrite_arguments(arguments, request["verb"], request["directory"])
     try:
         _perform(request, descriptors, client)
     except Exception as error:  # only the client can report it, even if it is a bug
@@ -118,11 +120,17 @@ def _read_exactly(client: socket.socket, size: int) -> bytes:
     return data
 
 
-def _set_command_line(verb: str, directory: str) -> None:
-    """Overwrite the arguments from `serve` on, so that `client.shims` can find this process."""
+def _find_arguments() -> memoryview:
+    """Return the memory of this process's command line, from `serve` on."""
     address = ctypes.c_size_t.in_dll(libc, "program_invocation_name").value  # of argv[0]
     size = sum(len(os.fsencode(argument)) + 1 for argument in sys.orig_argv)
-    offset = ctypes.string_at(address, size).index(f"\0{protocol.SERVE}\0".encode()) + 1
-    capacity = size - offset
-    arguments = f"{verb}\0{directory}".encode()[: capacity - 1]
-    ctypes.memmove(address + offset, arguments.ljust(capacity, b"\0"), capacity)
+    command_line = (ctypes.c_char * size).from_address(address)
+    offset = command_line.raw.index(f"\0{protocol.SERVE}\0".encode()) + 1
+    return memoryview(command_line).cast("B")[offset:]
+
+
+def _overwrite_arguments(arguments: memoryview, verb: str, directory: str) -> None:
+    """Put a request into the command line, so that `client.shims` can find this process."""
+    capacity = len(arguments)
+    text = f"{verb}\0{directory}".encode()[: capacity - 1]
+    arguments[:] = text.ljust(capacity, b"\0")
