@@ -7,7 +7,7 @@ from tests.support.container_differential.compare import HOSTS, MODES, REQUIREME
 
 pytestmark = pytest.mark.needs(*REQUIREMENTS)
 
-SEEDS = [*range(1, 20), 23, 33, 45, 53, 79, 99]
+SEEDS = [*range(1, 20), 23, 33, 45, 53, 79, 99, 101, 180]
 CASES = [pods.generate(seed) for seed in SEEDS]
 """The last seeds have rare combinations. `make differential PART=containers` runs more."""
 CORE = [("root", "strict"), ("rootless", "lax"), ("traced", "strict")]
