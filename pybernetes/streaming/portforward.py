@@ -44,6 +44,8 @@ PAIR_TIMEOUT_S = 30.0
 PORTS_MAX = 100
 QUEUED_CHUNKS_MAX = 4
 """Input that waits for one port, before the whole websocket stops being read."""
+DROP_OUTPUT_S = 30.0
+"""How long a pod may write to a client that has left. It might never read the remaining input."""
 
 log = get_logger("portforward")
 
@@ -258,6 +260,7 @@ class _ChannelWire:
         self._broken = asyncio.Event()
         self._socket = socket
         self._framing = framing
+        self._dropping_since_s: float | None = None
 
     async def feed(self, data: bytes) -> None:
         """Queue the client's input, waiting while the queue is full; b"" means EOF."""
@@ -274,8 +277,16 @@ class _ChannelWire:
         return await self._input.get()
 
     async def write(self, data: bytes) -> None:
-        for message in self._framing.messages(self.channel, data):
-            await self._socket.send(message)
+        """Send output, or drop it if the client has left: its input may still be on the way."""
+        try:
+            for message in self._framing.messages(self.channel, data):
+                await self._socket.send(message)
+        except Disconnected:
+            now_s = asyncio.get_running_loop().time()
+            if self._dropping_since_s is None:
+                self._dropping_since_s = now_s
+            if now_s - self._dropping_since_s > DROP_OUTPUT_S:
+                raise
 
     async def send_error(self, text: str) -> None:
         with suppress(Disconnected):  # nobody is left to tell

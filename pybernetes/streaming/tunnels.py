@@ -47,7 +47,7 @@ class Tunnel:
         await self._send(pb.ForwardInput(closed=True))
 
     async def close(self) -> None:
-        """Have the agent close the connection after all written data; `read` then returns EOF."""
+        """Have the agent close the connection soon, unless the pod does so first."""
         await self._call.done_writing()
 
     async def _send(self, message: pb.ForwardInput) -> None:

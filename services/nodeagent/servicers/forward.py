@@ -9,6 +9,8 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.tasks import TaskGroup
 
 CHUNK_BYTES = 64 << 10
+LINGER_S = 10.0
+"""How long a pod has to read its remaining input after the client has left."""
 
 
 async def relay(
@@ -16,14 +18,16 @@ async def relay(
 ) -> AsyncGenerator[pb.ForwardOutput, None]:
     """Relay bytes in both directions until both sides close or either one fails."""
     reader, writer = await asyncio.open_connection(sock=sock)
+    output_ended = asyncio.Event()
     try:
         yield pb.ForwardOutput(connected=True)
         async with TaskGroup() as tasks:
-            sending = tasks.create_task(_send(requests, writer), name="forward-input")
+            sending = tasks.create_task(_send(requests, writer, output_ended), name="forward-input")
             try:
                 with suppress(OSError):
                     while data := await reader.read(CHUNK_BYTES):
                         yield pb.ForwardOutput(data=data)
+                    output_ended.set()
                     yield pb.ForwardOutput(closed=True)
                     await sending
             except GeneratorExit:  # the client has disconnected
@@ -36,7 +40,11 @@ async def relay(
             await writer.wait_closed()
 
 
-async def _send(requests: AsyncIterator[pb.ForwardInput], writer: asyncio.StreamWriter) -> None:
+async def _send(
+    requests: AsyncIterator[pb.ForwardInput],
+    writer: asyncio.StreamWriter,
+    output_ended: asyncio.Event,
+) -> None:
     """Write the client's data to the socket, then close it. `closed` only half-closes it."""
     with suppress(OSError):
         async for message in requests:
@@ -49,4 +57,8 @@ async def _send(requests: AsyncIterator[pb.ForwardInput], writer: asyncio.Stream
                 case "closed":
                     if writer.can_write_eof():
                         writer.write_eof()
+        # Output to a closed socket resets the connection, which discards the undelivered input.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LINGER_S):
+                await output_ended.wait()
         writer.close()

@@ -42,6 +42,19 @@ print(server.getsockname()[1], flush=True)
 connection, _ = server.accept()
 print(len(connection.makefile("rb").read()), flush=True)
 """
+ACKNOWLEDGING_COUNTER = """
+import socket
+server = socket.create_server(("127.0.0.1", 0))
+print(server.getsockname()[1], flush=True)
+connection, _ = server.accept()
+received_bytes = 0
+try:
+    while data := connection.recv(100):
+        received_bytes += len(data)
+        connection.sendall(b".")
+finally:
+    print(received_bytes, flush=True)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -174,6 +187,15 @@ def test_port_gets_all_input_of_a_client_that_has_left(api: Any, writes: list[in
         socket.send_binary(b"\0" + bytes(size))
     socket.close()
     assert counter.readline_stdout(timeout=TIMEOUT_S) == "8000000"
+    counter.close()
+
+
+def test_port_that_responds_gets_all_input_of_a_client_that_has_left(api: Any) -> None:
+    counter = start_command(api, "python3", "-c", ACKNOWLEDGING_COUNTER)
+    socket = open_channels(api, counter.readline_stdout(timeout=TIMEOUT_S))
+    socket.send_binary(b"\0" + bytes(2_000_000))
+    socket.close(timeout=TIMEOUT_S)
+    assert counter.readline_stdout(timeout=TIMEOUT_S) == "2000000"
     counter.close()
 
 

@@ -4,6 +4,7 @@ import socket
 import struct
 
 from pybernetes.rpc.node import v1_pb2 as pb
+from pybernetes.services.nodeagent.servicers import forward
 from pybernetes.services.nodeagent.servicers.forward import relay
 
 
@@ -22,3 +23,16 @@ async def test_a_half_close_after_the_pods_reset_ends_the_connection_without_an_
         outputs = [each async for each in relay(requests(), sock)]
     assert outputs[0] == pb.ForwardOutput(connected=True)
     assert not any(each.data for each in outputs)
+
+
+async def test_a_pod_that_ignores_eof_is_disconnected_after_its_client_has_left(monkeypatch):
+    monkeypatch.setattr(forward, "LINGER_S", 0.01)
+    sock, pod = socket.socketpair()
+
+    async def requests():
+        yield pb.ForwardInput(closed=True)
+
+    with pod:
+        async with asyncio.timeout(10):
+            outputs = [output async for output in relay(requests(), sock)]
+    assert outputs == [pb.ForwardOutput(connected=True), pb.ForwardOutput(closed=True)]
