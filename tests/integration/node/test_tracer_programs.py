@@ -195,6 +195,27 @@ old.close(); open(old.name, "a")
     assert refused == "writing to '/etc/code.py' while the image's copy is open\n"
 
 
+def test_truncating_an_open_file_of_a_read_only_root_gives_erofs(container: Container) -> None:
+    container.spec["read_only_root"] = True
+    code = "reader = open('/etc/code.py'); print(attempt(os.truncate, reader.name, 0))"
+    assert container.run(code) == "EROFS"
+
+
+def test_a_generated_file_of_a_read_only_root_is_read_only(container: Container) -> None:
+    container.spec |= {"read_only_root": True, "files": {"/etc/hostname": "web"}}
+    assert container.run("print(attempt(open, '/etc/hostname', 'w'))") == "EROFS"
+
+
+def test_an_images_volume_is_writable_except_in_a_read_only_volume(
+    container: Container, tmp_path: Path
+) -> None:
+    (tmp_path / "volume/inner").mkdir(parents=True)
+    container.mounts.append({"source": f"{tmp_path}/volume", "target": "/data", "read_only": True})
+    container.spec |= {"read_only_root": True, "volumes": ["/cache", "/data", "/data/inner"]}
+    code = f"for path in {container.spec['volumes']}: print(attempt(os.mkdir, path + '/new'))"
+    assert container.run(code).split() == ["None", "EROFS", "EROFS"]
+
+
 def test_each_mount_of_a_volume_keeps_its_path(container: Container, tmp_path: Path) -> None:
     (tmp_path / "volume/sub").mkdir(parents=True)
     for target, source in {"/a": "volume", "/etc/b": "volume", "/c": "volume/sub"}.items():
@@ -272,6 +293,19 @@ server = socket.create_server(("::", 8080), family=socket.AF_INET6)
 print(client.getpeername()[:2], server.getsockname()[:2])
 """
     assert container.run(code) == "('::1', 8080) ('::', 8080)"
+
+
+def test_sendmmsg_counts_an_empty_datagram_as_sent(container: Container) -> None:
+    code = """
+server = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+server.bind("/etc/server")
+address = ctypes.create_string_buffer(struct.pack("H", socket.AF_UNIX) + b"/etc/server")
+mmsghdr = ctypes.create_string_buffer(64)
+struct.pack_into("PI", mmsghdr, 0, ctypes.addressof(address), len(address))
+client = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+print(libc.sendmmsg(client.fileno(), mmsghdr, 1, 0), server.recv(1, socket.MSG_DONTWAIT))
+"""
+    assert container.run(code) == "1 b''"
 
 
 def test_a_process_has_the_name_by_which_it_was_started(container: Container) -> None:

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, Pod, Secret
-from pybernetes.engine.host.owner_keeping import REAL_OWNERS
+from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.linux import mounting
+from pybernetes.machinery.host_restrictions import APPARMOR
 from pybernetes.services.nodeagent.core.pods.environment import (
     ConfigError,
     NotMounted,
@@ -372,6 +373,27 @@ def test_image_volume_is_a_read_only_overlay_of_its_layers(root: Path, tmp_path:
     assert os.getcwd() == cwd
     files.remove(root)
     assert all(os.listdir(each) for each in layer_dirs)
+
+
+def bind_missing_sub_path(root: Path, layer: Path, owners: OwnerKeeping) -> BoundMount:
+    """Bind a subPath of an image volume whose only layer is empty."""
+    layer.mkdir()
+    volume = layers.mount([layer], root / "image", owners)
+    mount = Mount(volume="image", target="/image", sub_path="missing", read_only=True)
+    [bound] = files.bind(root, "main", [mount], {"image": volume}, owners=owners)
+    return bound
+
+
+@needs_root
+def test_missing_sub_path_of_an_image_volume_is_an_error(root: Path, tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="failed to prepare subPath"):
+        bind_missing_sub_path(root, tmp_path / "layer", REAL_OWNERS)
+
+
+def test_missing_sub_path_of_a_traced_image_volume_is_empty(root: Path, tmp_path: Path) -> None:
+    bound = bind_missing_sub_path(root, tmp_path / "layer", OwnerKeeping(traced_because=APPARMOR))
+    assert os.listdir(bound.source) == []
+    assert os.listdir(tmp_path / "layer") == []
 
 
 @needs_root
