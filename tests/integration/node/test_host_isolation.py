@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -14,7 +15,7 @@ from typing import Any
 import pytest
 
 from pybernetes.services.nodeagent.host import private_dirs
-from pybernetes.services.nodeagent.runtime.protocol import BoundMount
+from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
 from tests.support.runtime_bench import running
 
 from .test_rootless_runtime import as_non_root
@@ -153,3 +154,18 @@ async def test_container_root_reads_only_world_readable_files(tmp_path: Path) ->
             assert await bench.run(f"cat {top}/closed/*/public", name="b", mounts=volume) == [
                 "public"
             ]
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("kind", ["process", "plain"])
+async def test_non_root_container_cannot_run_a_private_program(kind: str, tmp_path: Path) -> None:
+    with tempfile.TemporaryDirectory(dir="/var/lib") as directory:
+        os.chmod(directory, 0o755)
+        program = shutil.copy("/bin/sh", directory)
+        command = [program, "-c", "echo ran"]
+        async with running(kind, tmp_path) as bench:
+            await bench.sandbox()
+            assert await bench.run("", command=command, user=1000) == ["ran"]
+            os.chmod(program, 0o700)
+            with pytest.raises(StartError, match="Permission denied"):
+                await bench.run("", command=command, user=1000)

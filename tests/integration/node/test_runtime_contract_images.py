@@ -160,3 +160,14 @@ async def test_a_user_needs_no_access_to_its_working_directory(
     await bench.runtime.start_container(bench.uid, config)
     lines = bench.runtime.logs(bench.uid, "main", 0, follow=True)
     assert [line.text async for line in lines] == [b"/private\n"]
+
+
+async def test_the_group_in_an_images_user_is_ignored(
+    bench: Bench, registry: ImageRegistry
+) -> None:
+    registry.logins = set()
+    registry.uses_token_auth = False
+    built = image(busybox(), layer(folder("etc"), Entry("etc/passwd", PASSWD)), User="7:57")
+    name = registry.add(f"team/{uuid.uuid4().hex}:1", built)
+    await bench.sandbox()
+    assert await bench.run("id -u; id -g", image=name) == ["7", "8"]

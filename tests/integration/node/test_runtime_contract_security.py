@@ -1,13 +1,17 @@
 """The security context contract, identical for every runtime that runs real programs."""
 
+import errno
 import json
 import os
+import stat
 import subprocess
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.pods.security import RUNTIME_DEFAULT, Security
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
 from tests.support.requirements import require
@@ -115,6 +119,21 @@ async def test_localhost_seccomp_profile_blocks_system_calls(confined: Bench) ->
         await confined.run("true", security=Security(seccomp="missing.json"))
 
 
+@pytest.mark.parametrize("refusal", [errno.EPERM, errno.ENOSYS], ids=errno.errorcode.get)
+async def test_program_starts_under_a_profile_without_faccessat(
+    confined: Bench, refusal: int
+) -> None:
+    if confined.kind != "process":
+        pytest.skip("runc finds the program")
+    await confined.sandbox()
+    profiles = confined.node.data_dir / "seccomp"
+    profiles.mkdir(parents=True)
+    rule = {"names": ["faccessat", "faccessat2"], "action": "SCMP_ACT_ERRNO", "errnoRet": refusal}
+    profile = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}
+    (profiles / "old.json").write_text(json.dumps(profile))
+    assert await confined.run("echo hello", security=Security(seccomp="old.json")) == ["hello"]
+
+
 async def test_proc_is_masked_unless_proc_mount_is_unmasked(confined: Bench) -> None:
     await confined.sandbox()
     script = "wc -c < /proc/keys; echo 1 2>&1 > /proc/sys/kernel/shm_rmid_forced"
@@ -207,6 +226,44 @@ async def test_tty_container_gets_a_pseudo_terminal(confined: Bench) -> None:
     program = "import os; print(os.ttyname(0), os.isatty(1))"
     lines = await confined.run(f'python3 -c "{program}"', tty=True)
     assert [line.rstrip("\r") for line in lines] == ["/dev/pts/0 True"]
+
+
+async def test_device_plugin_does_not_replace_dev_ptmx(confined: Bench) -> None:
+    await confined.sandbox()
+    script = 'python3 -c "import os; print(os.ttyname(os.openpty()[1]))"'
+    assert await confined.run(script, devices={"/dev/ptmx": "/dev/ptmx"}) == ["/dev/pts/0"]
+
+
+@pytest.fixture
+def host_dev(confined: Bench, tmp_path: Path) -> Iterator[Path]:
+    """A stand-in for the host's /dev, whose console is a regular file."""
+    dev = tmp_path / "dev"
+    dev.mkdir()
+    mounting.mount("tmpfs", dev, "tmpfs")
+    try:
+        for name in ("null", "ptmx"):
+            os.mknod(dev / name, stat.S_IFCHR | 0o666, os.stat(f"/dev/{name}").st_rdev)
+        (dev / "console").touch()
+        (dev / "pts").mkdir()
+        mounting.mount("devpts", dev / "pts", "devpts")
+        yield dev
+    finally:
+        mounting.unmount_below(dev)
+
+
+async def test_tty_does_not_cover_the_console_of_a_volume_on_dev(
+    confined: Bench, host_dev: Path
+) -> None:
+    if confined.kind != "process":
+        pytest.skip("runc covers it")
+    await confined.sandbox(privileged=True)
+    lines = await confined.run(
+        "test -t 0 && stat -c %F /dev/console",
+        tty=True,
+        mounts=[BoundMount(str(host_dev), "/dev")],
+        security=Security(privileged=True),
+    )
+    assert [line.rstrip("\r") for line in lines] == ["regular empty file"]
 
 
 async def test_non_root_user_can_reopen_dev_stdout(confined: Bench) -> None:

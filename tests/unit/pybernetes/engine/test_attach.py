@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import subprocess
 from contextlib import aclosing, asynccontextmanager
 
@@ -9,12 +10,15 @@ import pytest
 
 from pybernetes.engine.attach import attach
 from pybernetes.engine.shim import console
+from pybernetes.engine.shim.attach_protocol import FrameKind
 from pybernetes.engine.shim.log import Log
 from pybernetes.engine.spec import PLAIN, Spec
 from pybernetes.linux.pids import exit_descriptor
 from tests.support.waiting import eventually
 
 STALL_TIMEOUT_S = 0.05
+GENEROUS_TIMEOUT_S = 1.0
+"""A stall timeout for the tests in which it must first expire, and then not."""
 LARGE_BYTES = 4 << 20
 
 
@@ -25,7 +29,7 @@ def attached(tmp_path, monkeypatch):
     monkeypatch.setattr(console, "STALL_TIMEOUT_S", STALL_TIMEOUT_S)
 
     @asynccontextmanager
-    async def run(script):
+    async def run(script, kill_remaining=lambda: None):
         spec = Spec(mode=PLAIN, stdin=True, stdin_once=True)
         pipes = console.streams(spec)
         stdin, stdout, stderr = pipes.container_ends
@@ -38,7 +42,7 @@ def attached(tmp_path, monkeypatch):
         log = Log(str(tmp_path / "log"), bytes_max=1 << 30, files_max=2)
         listener = console.listen(str(tmp_path))
         shim = console.Console(log, pipes.outputs, pipes.stdin, listener, spec, terminal=None)
-        copying = asyncio.create_task(asyncio.to_thread(shim.run, exit_fd, lambda: None))
+        copying = asyncio.create_task(asyncio.to_thread(shim.run, exit_fd, kill_remaining))
         session = await attach(tmp_path, stdin=True)
         with process, log.file:
             try:
@@ -64,6 +68,39 @@ async def test_client_that_pauses_loses_no_output(attached):
                 if received_bytes == LARGE_BYTES:
                     await session.close_stdin()
         assert received_bytes == LARGE_BYTES
+
+
+async def test_stall_timeout_restarts_at_the_containers_exit(attached, tmp_path, monkeypatch):
+    monkeypatch.setattr(console, "STALL_TIMEOUT_S", GENEROUS_TIMEOUT_S)
+    polls_since_exit = 0
+
+    def count_poll():
+        nonlocal polls_since_exit
+        polls_since_exit += 1
+        if polls_since_exit == 2:  # the client has passed one check, and need not hurry now
+            monkeypatch.setattr(console, "STALL_TIMEOUT_S", 60.0)
+
+    script = f"read go; head -c {LARGE_BYTES} /dev/zero & cat"
+    async with attached(script, kill_remaining=count_poll) as (session, _):
+        await session.write(b"go\n")
+        await eventually(lambda: (tmp_path / "log").stat().st_size > console.BACKLOG_BYTES_MAX)
+        await asyncio.sleep(GENEROUS_TIMEOUT_S)  # the pause under test
+        await session.close_stdin()
+        await eventually(lambda: polls_since_exit >= 2)
+        output = b"".join([data async for _, data in session.output()])
+        assert len(output) == LARGE_BYTES
+
+
+async def test_stall_timeout_restarts_when_the_client_reads(monkeypatch):
+    monkeypatch.setattr(console, "STALL_TIMEOUT_S", GENEROUS_TIMEOUT_S)
+    shim_end, client_end = socket.socketpair()
+    with shim_end, client_end:
+        client = console.Client(shim_end)
+        client.send_frame(FrameKind.STDOUT, bytes(LARGE_BYTES))
+        await eventually(lambda: client.is_stalled)
+        client_end.recv(LARGE_BYTES)
+        client.flush()
+        assert (client.is_lagging, client.is_stalled) == (True, False)
 
 
 async def test_client_that_never_reads_does_not_hold_back_the_exit(attached, tmp_path):

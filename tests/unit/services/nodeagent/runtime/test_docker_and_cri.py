@@ -17,7 +17,7 @@ from pybernetes.services.nodeagent.runtime.cri import logs, messages, network
 from pybernetes.services.nodeagent.runtime.cri.sessions import ExecSession, exit_code
 from pybernetes.services.nodeagent.runtime.docker.engine import api_version
 from pybernetes.services.nodeagent.runtime.docker.images import pull_error
-from pybernetes.services.nodeagent.runtime.docker.trees import limits_of, privileges
+from pybernetes.services.nodeagent.runtime.docker.trees import container_tree, limits_of, privileges
 from pybernetes.services.nodeagent.runtime.protocol import (
     BoundMount,
     ContainerConfig,
@@ -102,6 +102,12 @@ def test_cri_gets_the_images_user_without_its_group() -> None:
         user = config.run_as_user.value if config.HasField("run_as_user") else None
         actual.append((user, config.run_as_username, config.run_as_group.value))
     assert actual == [(100, "", 0), (100, "", 7), (None, "web", 7), (0, "", 7)]
+
+
+def test_docker_gets_the_images_user_without_its_group() -> None:
+    assert container_tree(NODE, POD, RUN, [], IMAGE.user, "")["User"] == "100"
+    in_group = replace(RUN, group=7)
+    assert container_tree(NODE, POD, in_group, [], IMAGE.user, "")["User"] == "100:7"
 
 
 def test_cri_container_status_is_parsed() -> None:

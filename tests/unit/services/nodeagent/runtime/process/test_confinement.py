@@ -72,6 +72,24 @@ def test_invalid_seccomp_profile_raises_a_descriptive_error(text: str, message: 
         compiled(text, frozenset())
 
 
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [
+        ({"op": "SCMP_CMP_ABOUT"}, "seccomp operator SCMP_CMP_ABOUT is unknown"),
+        ({"value": -1}, "not a seccomp profile"),
+        ({"index": "first"}, "not a seccomp profile"),
+    ],
+)
+def test_malformed_seccomp_comparison_raises_a_descriptive_error(
+    fault: dict[str, object], message: str
+) -> None:
+    comparison = {"index": 0, "op": "SCMP_CMP_EQ", "value": 1} | fault
+    rule = {"names": ["socket"], "action": "SCMP_ACT_ERRNO", "args": [comparison]}
+    profile = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}
+    with pytest.raises(ValueError, match=message):
+        compiled(json.dumps(profile), frozenset())
+
+
 def test_user_namespace_uid_ranges_do_not_overlap() -> None:
     firsts = [first_user(ip) for ip in ("10.0.1.1", "10.0.1.2", "10.0.255.253")]
     assert all(
