@@ -1,10 +1,14 @@
 """Pybernetes in a gVisor sandbox, which lacks pidfds, mount namespaces, bridges and cgroups."""
 
+import base64
+import sys
 from pathlib import Path
 
 import pytest
 
+from pybernetes.engine.images.unpack_client import UNPACK
 from tests.support.gvisor import in_gvisor
+from tests.support.image_layers import Entry, folder, layer
 from tests.support.unprivileged import inner_pytest
 
 TIMEOUT_S = 600
@@ -24,3 +28,15 @@ def test_a_users_suite_passes(suite: str, as_root: bool, count: int) -> None:
     command = (*inner_pytest(Path(__file__).with_name(suite)), "-k", selection)
     output = in_gvisor(*command, as_root=as_root, timeout_s=TIMEOUT_S)
     assert output.splitlines()[-1].startswith(f"{count} passed")
+
+
+@pytest.mark.parametrize("as_root", [False, True], ids=["a user", "root"])
+def test_a_layer_can_replace_its_directory_with_a_file(as_root: bool) -> None:
+    tar = layer(folder("motd"), Entry("motd/old"), Entry("motd", b"hello"))
+    encoded_tar = base64.b64encode(tar).decode()
+    script = f"""
+    cd; mkdir layer
+    echo {encoded_tar} | base64 -d | {sys.executable} -c "{UNPACK}" layer {1 << 20} ""
+    echo; cat layer/motd
+    """
+    assert in_gvisor("sh", "-ec", script, as_root=as_root).splitlines()[-1] == "hello"

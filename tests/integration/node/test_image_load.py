@@ -86,6 +86,19 @@ def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) 
     assert rebooted.find("docker.io/library/app:1") is not None
 
 
+def test_a_docker_archive_with_an_edited_config_is_loaded(
+    cluster: ClusterSpec, tmp_path: Path
+) -> None:
+    saved = docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app:1")
+    config_name = digest_of(SAMPLE_IMAGE.config).removeprefix("sha256:") + ".json"
+    manifest = saved / "manifest.json"
+    manifest.write_text(manifest.read_text().replace("config.json", config_name))
+    (saved / config_name).write_bytes(SAMPLE_IMAGE.config.replace(b'"run"', b'"edited"'))
+    assert command("load", cluster, saved) == 0
+    (loaded,) = Store(cluster.image_store).images()
+    assert loaded.image.document["config"]["Cmd"] == ["edited"]
+
+
 @pytest.mark.quick
 def test_archives_of_every_kind_are_loaded(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]

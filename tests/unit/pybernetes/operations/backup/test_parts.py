@@ -16,6 +16,7 @@ from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.host.tree_stream import FileChunk, FileHeader
 from pybernetes.engine.images.pack import pack_layer
 from pybernetes.engine.images.unpack_client import UNPACK
+from pybernetes.linux.xattrs import ACCESS_ACL, DEFAULT_ACL
 from pybernetes.operations.backup import parts
 
 NAMES = (b"a", b"-rf", b"two words", b"new\nline", b"\xff\xfe", b"x" * 255, "é".encode(), b"...")
@@ -79,6 +80,18 @@ def test_volumes_survive(tmp_path: Path) -> None:
     before, after = (described(tmp_path / each / VOLUMES, holes=True) for each in "ab")
     assert after == before
     assert len(before) > 300
+
+
+@pytest.mark.needs("setfacl")
+def test_volumes_do_not_inherit_a_default_acl(tmp_path: Path) -> None:
+    volume = tmp_path / "a" / VOLUMES / "pv"
+    volume.mkdir(parents=True)
+    (volume / "file").touch()
+    subprocess.run(["setfacl", "-d", "-m", "u:1234:rwx", tmp_path], check=True)
+    assert unpack(parts.packed("volumes", tmp_path / "a"), tmp_path / "b") == []
+    copy = tmp_path / "b" / VOLUMES / "pv"
+    for path in (copy, copy / "file"):
+        assert {ACCESS_ACL, DEFAULT_ACL}.isdisjoint(os.listxattr(path))
 
 
 @pytest.mark.sampled
