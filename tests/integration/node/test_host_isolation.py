@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from pybernetes.services.nodeagent.core.pods.security import Security
 from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
 from tests.support.runtime_bench import running
@@ -157,15 +158,15 @@ async def test_container_root_reads_only_world_readable_files(tmp_path: Path) ->
 
 
 @pytest.mark.needs("root")
-@pytest.mark.parametrize("kind", ["process", "plain"])
-async def test_non_root_container_cannot_run_a_private_program(kind: str, tmp_path: Path) -> None:
+async def test_non_root_container_cannot_run_a_private_program(tmp_path: Path) -> None:
+    security = Security(privileged=True)  # so that only the file's mode protects it
     with tempfile.TemporaryDirectory(dir="/var/lib") as directory:
         os.chmod(directory, 0o755)
         program = shutil.copy("/bin/sh", directory)
         command = [program, "-c", "echo ran"]
-        async with running(kind, tmp_path) as bench:
-            await bench.sandbox()
-            assert await bench.run("", command=command, user=1000) == ["ran"]
+        async with running("process", tmp_path) as bench:
+            await bench.sandbox(privileged=True)
+            assert await bench.run("", command=command, user=1000, security=security) == ["ran"]
             os.chmod(program, 0o700)
             with pytest.raises(StartError, match="Permission denied"):
-                await bench.run("", command=command, user=1000)
+                await bench.run("", command=command, user=1000, security=security)

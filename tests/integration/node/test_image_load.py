@@ -86,11 +86,13 @@ def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) 
     assert rebooted.find("docker.io/library/app:1") is not None
 
 
+@pytest.mark.parametrize("name_format", ["{}.json", "blobs/sha256/{}"])
 def test_a_docker_archive_with_an_edited_config_is_loaded(
-    cluster: ClusterSpec, tmp_path: Path
+    cluster: ClusterSpec, tmp_path: Path, name_format: str
 ) -> None:
     saved = docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app:1")
-    config_name = digest_of(SAMPLE_IMAGE.config).removeprefix("sha256:") + ".json"
+    config_name = name_format.format(digest_of(SAMPLE_IMAGE.config).removeprefix("sha256:"))
+    (saved / config_name).parent.mkdir(parents=True, exist_ok=True)
     manifest = saved / "manifest.json"
     manifest.write_text(manifest.read_text().replace("config.json", config_name))
     (saved / config_name).write_bytes(SAMPLE_IMAGE.config.replace(b'"run"', b'"edited"'))
