@@ -2,6 +2,7 @@
 
 As a program, `COMMAND...`, it runs the command with Docker's capabilities and seccomp profile.
 `--no-ptrace` before the command also denies ptrace, as Docker did before version 19.03.
+`--no-registers` denies only ptrace's request to read registers.
 `--only-user-namespaces` denies no call but their creation, like a host that has turned them off.
 """
 
@@ -14,6 +15,7 @@ from base64 import b64decode
 from pathlib import Path
 
 from pybernetes.engine import seccomp, seccomp_default
+from pybernetes.engine.shim.traced import ptrace
 from pybernetes.linux import namespaces, prctl
 from pybernetes.linux.capabilities import keep_after_exec
 from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
@@ -63,6 +65,10 @@ def _main(*command: str) -> None:
     profiles = [seccomp_default.runtime_default(default)]
     if command[0] == "--no-ptrace":
         rule = {"names": ["ptrace"], "action": "SCMP_ACT_ERRNO"}
+        profiles.append({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]})
+        command = command[1:]
+    elif command[0] == "--no-registers":
+        rule = seccomp_default.deny_if("ptrace", mask=0xFFFF, bits=ptrace.GETREGSET)
         profiles.append({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]})
         command = command[1:]
     elif command[0] == "--only-user-namespaces":

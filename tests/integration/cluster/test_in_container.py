@@ -15,7 +15,7 @@ from pybernetes.machinery.host_restrictions import (
 )
 from pybernetes.testing.ports import free_port
 from tests.support.image_layers import Entry, image, layer
-from tests.support.local_cluster import PYBERNETES, run
+from tests.support.local_cluster import PYBERNETES, attempt, run
 from tests.support.unprivileged import IMITATED, in_docker, inner_pytest
 
 from ..node.test_image_load import docker_archive
@@ -78,6 +78,14 @@ def test_the_quick_start_and_workloads_run_in_a_default_docker_container(options
     command = (*inner_pytest(Path(__file__).with_name("inside_unprivileged.py")), "-k", selection)
     output = in_docker(*command, options=options, timeout_s=600)
     assert output.splitlines()[-1].startswith(f"{count} passed")
+
+
+@pytest.mark.needs("libseccomp")
+def test_doctor_prints_no_traceback_if_ptrace_cannot_read_registers(tmp_path):
+    env = {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
+    result = attempt(*IMITATED, "--no-registers", PYBERNETES, "doctor", env=env)
+    assert WITHOUT_PRIVILEGES in result.stdout
+    assert result.stderr == ""
 
 
 @pytest.mark.needs("libseccomp")

@@ -54,6 +54,7 @@ def is_allowed() -> bool:
     """Return whether the host lets a process trace its child and filter its calls."""
 
     def try_tracing() -> None:
+        sys.excepthook = lambda *_: None  # in this fork, a tracer's failure is a result, not a bug
         _become_tracee({CPU.numbers["getuid"]: lambda _: PROBE_UID})
         os._exit(0 if os.getuid() == PROBE_UID else FAILURE_EXIT_CODE)
 
