@@ -62,6 +62,11 @@ ACTIONS: Final = {
 PERMISSIVE_ACTIONS: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
 OPERATORS = ("", "NE", "LT", "LE", "EQ", "GE", "GT", "MASKED_EQ")
 """The members of enum scmp_compare, in order."""
+FLAGS: Final = {
+    "SECCOMP_FILTER_FLAG_TSYNC": 0,  # holds anyway, because the program starts with one thread
+    "SECCOMP_FILTER_FLAG_LOG": 2,
+    "SECCOMP_FILTER_FLAG_SPEC_ALLOW": 4,
+}
 
 # Attributes of a libseccomp filter, and the value that selects a binary search
 ATTRIBUTE_NO_NEW_PRIVILEGES = 3
@@ -82,6 +87,19 @@ def compiled(text: str, capabilities: frozenset[str]) -> str:
     except (KeyError, TypeError, AttributeError, struct.error, json.JSONDecodeError) as error:
         raise ValueError(f"not a seccomp profile: {error!r}") from error
     return base64.b64encode(program).decode()
+
+
+def flags_of(text: str) -> int:
+    """Return the flags of seccomp(2) for a profile that compiles. Raises ValueError."""
+    names = json.loads(text).get("flags") or []
+    if not isinstance(names, list):
+        raise ValueError("not a seccomp profile: flags must be a list")
+    flags = 0
+    for name in map(str, names):
+        if name not in FLAGS:
+            raise ValueError(f"seccomp flag {name} is not supported, only {', '.join(FLAGS)}")
+        flags |= FLAGS[name]
+    return flags
 
 
 def _load_library() -> ctypes.CDLL:

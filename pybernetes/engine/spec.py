@@ -155,6 +155,7 @@ class Spec(NamedTuple):
     masked_proc: bool = True
     seccomp: str = ""
     """A BPF program in base64."""
+    seccomp_flags: int = 0
     apparmor: str = ""
     cgroups: Sequence[str] = ()
     """The `cgroup.procs` files that each process joins before anything else."""

@@ -1,6 +1,7 @@
 """The settings of this process that prctl(2) changes. All raise OSError."""
 
 import ctypes
+import os
 import signal
 
 from .libc import call, checked, libc
@@ -18,6 +19,8 @@ SET_CHILD_SUBREAPER = 36
 SET_NO_NEW_PRIVS = 38
 
 SECCOMP_MODE_FILTER = 2
+SECCOMP_SET_MODE_FILTER = 1
+SYS_SECCOMP = {"x86_64": 317, "aarch64": 277, "riscv64": 277, "ppc64le": 358, "s390x": 348}
 INSTRUCTION_BYTES = 8
 """The size of a BPF instruction (struct sock_filter)."""
 
@@ -48,7 +51,11 @@ def adopt_orphans() -> None:
     libc.prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def load_seccomp(code: bytes) -> None:
-    """Install a seccomp filter."""
+def load_seccomp(code: bytes, flags: int = 0) -> None:
+    """Install a seccomp filter. Only seccomp(2) takes flags."""
     program = ctypes.byref(_Filter(length=len(code) // INSTRUCTION_BYTES, instructions=code))
-    checked(libc.prctl(SET_SECCOMP, SECCOMP_MODE_FILTER, program, 0, 0), "seccomp")
+    if flags:
+        number = SYS_SECCOMP[os.uname().machine]
+        checked(libc.syscall(number, SECCOMP_SET_MODE_FILTER, flags, program), "seccomp flags")
+    else:
+        checked(libc.prctl(SET_SECCOMP, SECCOMP_MODE_FILTER, program, 0, 0), "seccomp")

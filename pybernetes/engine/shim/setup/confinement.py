@@ -101,4 +101,4 @@ def _seccomp_needs_privileges(spec: Spec) -> bool:
 
 def _load_seccomp(spec: Spec) -> None:
     if spec.seccomp:
-        prctl.load_seccomp(base64.b64decode(spec.seccomp))
+        prctl.load_seccomp(base64.b64decode(spec.seccomp), spec.seccomp_flags)

@@ -1,6 +1,7 @@
 """Security contexts in the process runtime: capabilities, seccomp and user namespaces."""
 
 import base64
+import ctypes
 import json
 import os
 import subprocess
@@ -10,10 +11,11 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.engine.seccomp import compiled
+from pybernetes.engine.seccomp import LIBRARY, MACHINES, compiled, flags_of
 from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import IDS_PER_NAMESPACE
 from pybernetes.engine.stopping import number_of
+from pybernetes.linux.prctl import SYS_SECCOMP
 from pybernetes.services.nodeagent.core.pods.capabilities import (
     DEFAULT,
     NAMES,
@@ -149,3 +151,31 @@ def test_seccomp_profile_semantics_match_runc() -> None:
     command = [sys.executable, "-c", UNDER_PROFILE, compiled(profile, frozenset()), *calls]
     errors = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
     assert errors == ["0", "0", "1", "1", "38"]  # EPERM, and ENOSYS for a newer syscall
+
+
+@pytest.mark.parametrize(
+    ("names", "flags"),
+    [
+        (None, 0),
+        (["SECCOMP_FILTER_FLAG_TSYNC"], 0),
+        (["SECCOMP_FILTER_FLAG_LOG"], 2),
+        (["SECCOMP_FILTER_FLAG_LOG", "SECCOMP_FILTER_FLAG_SPEC_ALLOW"], 6),
+    ],
+)
+def test_seccomp_flags_become_the_kernels_bits(names: list[str] | None, flags: int) -> None:
+    assert flags_of(json.dumps({"flags": names})) == flags
+
+
+@pytest.mark.parametrize("names", [["SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV"], [{}], 2])
+def test_other_seccomp_flags_are_refused(names: object) -> None:
+    with pytest.raises(ValueError, match=r"is not supported|must be a list"):
+        flags_of(json.dumps({"flags": names}))
+
+
+@pytest.mark.needs("libseccomp")
+@pytest.mark.parametrize("machine", MACHINES)
+def test_the_number_of_the_seccomp_call_is_libseccomps(machine: str) -> None:
+    library = ctypes.CDLL(LIBRARY)
+    architecture = library.seccomp_arch_resolve_name(machine.encode())
+    number = library.seccomp_syscall_resolve_name_arch(architecture, b"seccomp")
+    assert SYS_SECCOMP[machine] == number
