@@ -234,6 +234,9 @@ async def test_device_plugin_does_not_replace_dev_ptmx(confined: Bench) -> None:
     assert await confined.run(script, devices={"/dev/ptmx": "/dev/ptmx"}) == ["/dev/pts/0"]
 
 
+UNASSIGNED_DEVICE = os.makedev(60, 0)
+
+
 @pytest.fixture
 def host_dev(confined: Bench, tmp_path: Path) -> Iterator[Path]:
     """A stand-in for the host's /dev, whose console is a regular file."""
@@ -249,6 +252,18 @@ def host_dev(confined: Bench, tmp_path: Path) -> Iterator[Path]:
         yield dev
     finally:
         mounting.unmount_below(dev)
+
+
+async def test_only_standard_devices_work_in_a_volume_on_dev(
+    confined: Bench, host_dev: Path
+) -> None:
+    os.mknod(host_dev / "other", stat.S_IFCHR | 0o666, UNASSIGNED_DEVICE)
+    await confined.sandbox()
+    script = "test -t 0 && echo >/dev/null && echo written; head -c0 /dev/other"
+    mounts = [BoundMount(str(host_dev), "/dev")]
+    written, refusal = await confined.run(script, tty=True, mounts=mounts)
+    assert written.strip() == "written"
+    assert refusal.strip().endswith(("Permission denied", "Operation not permitted"))
 
 
 async def test_tty_does_not_cover_the_console_of_a_volume_on_dev(

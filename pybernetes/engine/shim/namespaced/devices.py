@@ -6,7 +6,8 @@ write to is mounted with `nodev`, and each device that it may use is a mount of 
 
 import os
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from pybernetes.linux import users
@@ -91,10 +92,28 @@ def mount_dev(spec: Spec, entries: DevEntries) -> None:
         mount_points.attach(clone, path)
 
 
+@contextmanager
+def keeping_own_devices() -> Iterator[None]:
+    """Put the standard devices and PTYs back on top of a volume that is mounted on /dev meanwhile.
+
+    The volume's own nodes cannot be opened, because it has `nodev`. Nothing is created in it.
+    """
+    clones = {path: copy_mount(path) for path in (*STANDARD_DEVICES, "/dev/pts", "/dev/ptmx")}
+    yield
+    for path, clone in clones.items():
+        if os.path.exists(path):
+            mount_points.attach(clone, path)
+        else:
+            os.close(clone)
+
+
 def mount_console(spec: Spec, terminal: int) -> None:
-    """Make the first process's PTY the console, to which init systems write."""
+    """Make the first process's PTY the console, to which init systems write.
+
+    Differs: runc also does so in a volume, from which the mount may propagate to the host.
+    """
     is_in_volume = is_below(CONSOLE, *(volume.target for volume in spec.mounts))
-    if not is_in_volume:  # or the mount might propagate to the host's console
+    if not is_in_volume:
         mount_points.attach(copy_mount(f"/proc/self/fd/{terminal}"), CONSOLE)
 
 

@@ -42,7 +42,7 @@ def enter_new_root(spec: Spec) -> None:
         if spec.masked_proc and not spec.privileged:
             kernel_files.mask()
         with _as_container_root(spec):
-            lay_out(spec, _MountedRoot(volumes, root_parts))
+            lay_out(spec, _MountedRoot(spec, volumes, root_parts))
 
 
 @contextmanager
@@ -60,8 +60,9 @@ def _as_container_root(spec: Spec) -> Iterator[None]:
 class _MountedRoot:
     """The `RootBuilder` of a process that has pivoted."""
 
-    def __init__(self, volumes: Mapping[Mount, int], root_parts: Sequence[str]) -> None:
+    def __init__(self, spec: Spec, volumes: Mapping[Mount, int], root_parts: Sequence[str]) -> None:
         """`root_parts` are writable mounts that count as a part of the root, not as volumes."""
+        self._spec = spec
         self._volumes = volumes
         self._root_parts = root_parts
         self._mounted: list[str] = []
@@ -71,6 +72,13 @@ class _MountedRoot:
         mount_points.replace_file(path, text)
 
     def mount(self, mount: Mount) -> None:
+        if os.path.realpath(mount.target) == "/dev" and not self._spec.privileged:
+            with devices.keeping_own_devices():
+                self._attach(mount)
+        else:
+            self._attach(mount)
+
+    def _attach(self, mount: Mount) -> None:
         target = mount_points.attach(self._volumes[mount], mount.target, keep=self._mounted)
         self._mounted.append(target)
 
