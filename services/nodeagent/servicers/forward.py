@@ -55,10 +55,15 @@ async def _send(
                     writer.write(message.data)
                     await writer.drain()
                 case "closed":
-                    if writer.can_write_eof():
-                        writer.write_eof()
+                    _half_close(writer)
+        _half_close(writer)  # a gRPC client may leave without `closed`
         # Output to a closed socket resets the connection, which discards the undelivered input.
         with suppress(TimeoutError):
             async with asyncio.timeout(LINGER_S):
                 await output_ended.wait()
         writer.close()
+
+
+def _half_close(writer: asyncio.StreamWriter) -> None:
+    if writer.can_write_eof() and not writer.is_closing():
+        writer.write_eof()

@@ -36,3 +36,19 @@ async def test_a_pod_that_ignores_eof_is_disconnected_after_its_client_has_left(
         async with asyncio.timeout(10):
             outputs = [output async for output in relay(requests(), sock)]
     assert outputs == [pb.ForwardOutput(connected=True), pb.ForwardOutput(closed=True)]
+
+
+async def test_a_pod_gets_eof_when_the_requests_end_and_may_still_respond():
+    sock, pod = socket.socketpair()
+
+    async def requests():
+        yield pb.ForwardInput(data=b"hello")
+
+    def echo_after_eof():
+        with pod, pod.makefile("rb") as file:
+            pod.sendall(file.read())
+
+    echoing = asyncio.create_task(asyncio.to_thread(echo_after_eof))
+    outputs = [output.data async for output in relay(requests(), sock)]
+    await echoing
+    assert b"".join(outputs) == b"hello"
