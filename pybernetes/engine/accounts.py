@@ -58,6 +58,6 @@ def _read_rows(path: str, *, field_count: int) -> Iterator[list[str]]:
         raise OSError(errno.EFBIG, text)
     with open(path, encoding="utf-8", errors="replace") as file:
         for line in map(str.strip, file):
-            if not line.startswith("#"):
+            if ":" in line and not line.startswith("#"):
                 padded = line + ":" * field_count
                 yield padded.split(":")[:field_count]

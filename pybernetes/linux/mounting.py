@@ -149,6 +149,7 @@ def copy_mount(
             namespace = stack.enter_context(open(userns, "rb"))
             changes.userns_fd = namespace.fileno()
             changes.attr_set |= MOUNT_ATTR_IDMAP
+            action += " with ID mapping, which each file system in it must support"
         _set_attributes(changes, at=tree, flags=AT_EMPTY_PATH | recursion, action=action)
     if top:
         _set_attributes(_MountAttributes(attr_set=top), at=tree, flags=AT_EMPTY_PATH, action=action)

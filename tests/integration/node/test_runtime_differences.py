@@ -2,7 +2,7 @@
 
 Each row is a pod that runs a script on both. Its outcome is the script's output, or the reason why
 it has not started. The topics are those of docs/runtimes.md and docs/pod-security.md. Those
-that need cgroup v2, AppArmor or reserved huge pages have no row.
+that need cgroup v2, AppArmor or reserved huge pages are in tests/hosts/test_containers.py.
 """
 
 import json
@@ -186,7 +186,7 @@ NAMESPACES = {
     "submount-without-id-mapping": Row(
         pod={"hostUsers": False},
         volume=host_path("$HOST"),
-        ours="StartError: .*mounting .*: Invalid argument",
+        ours="StartError: .*mounting .* with ID mapping.*: Invalid argument",
         containerd=None,
     ),
 }
@@ -219,12 +219,12 @@ SETTINGS = {
     "largest-passwd": Row(image="largest-passwd", ours="started", containerd="started"),
     "oversized-passwd": Row(
         image="oversized-passwd",
-        ours="CreateContainerError: .*passwd of the image has more than 10 MiB",
+        ours="CreateContainerError: passwd of the image has more than 10 MiB",
         containerd=LIMITED_BY_NEWER_CONTAINERD,
     ),
     "oversized-group": Row(
         image="oversized-group",
-        ours="CreateContainerError: .*group of the image has more than 10 MiB",
+        ours="CreateContainerError: group of the image has more than 10 MiB",
         containerd=LIMITED_BY_NEWER_CONTAINERD,
     ),
     "unknown-capability": Row(

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from pybernetes.linux import capabilities, landlock, prctl
 
-from ...spec import Spec
+from ...spec import Spec, StartError
 from ..namespaced import host_secrets
 
 APPARMOR_ATTRIBUTE = "/proc/self/attr/apparmor/exec"
@@ -77,8 +77,11 @@ def _capabilities_until_exec(spec: Spec) -> Sequence[int]:
 def _request_apparmor_profile(profile: str) -> None:
     """Have the next exec apply a profile."""
     path = APPARMOR_ATTRIBUTE if os.path.exists(APPARMOR_ATTRIBUTE) else SHARED_LSM_ATTRIBUTE
-    with open(path, "w") as file:
-        file.write(f"exec {profile}")
+    with open(path, "wb", buffering=0) as file:
+        try:
+            file.write(f"exec {profile}".encode())
+        except FileNotFoundError:
+            raise StartError(f"the AppArmor profile {profile} is not loaded") from None
 
 
 def _limit_root_without_namespaces(spec: Spec, allowed: Sequence[int]) -> None:

@@ -25,5 +25,7 @@ def with_image_user(spec: Spec, owners: OwnerKeeping) -> Spec:
 
     try:
         return with_resolved_user(spec, locate)
-    except (engine.StartError, OSError, ValueError) as error:
+    except OSError as error:
+        raise StartError("CreateContainerError", engine.describe(error)) from error
+    except (engine.StartError, ValueError) as error:
         raise StartError("CreateContainerError", str(error)) from error
