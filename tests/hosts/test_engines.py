@@ -5,7 +5,8 @@ import re
 
 import pytest
 
-UP = "pybernetes up --timeout 600"
+from .scripts import UP
+
 RUNTIME = "kubectl get node node-1 -o jsonpath={.status.nodeInfo.containerRuntimeVersion}"
 DEPLOY = """
 kubectl create deployment web --image=busybox:latest --dry-run=client -o yaml -- \

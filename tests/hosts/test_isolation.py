@@ -1,6 +1,5 @@
 """cgroup v2 under systemd and in a container, logout, and Ubuntu's AppArmor. Tests run in order."""
 
-import json
 import shlex
 
 import yaml
@@ -8,8 +7,8 @@ import yaml
 from pybernetes.machinery.host_restrictions import APPARMOR, NOT_DELEGATED
 from tests.support.paths import ROOT
 
-UP = "pybernetes up --timeout 600"
-LOAD = "pybernetes load /opt/images/busybox.tar"
+from .scripts import LOAD, UP, start
+
 ALLOW_SUDO = "echo 'dev ALL=NOPASSWD: ALL' >/etc/sudoers.d/dev"
 SCOPES = "find /sys/fs/cgroup/user.slice -name 'pybernetes-*.scope'"
 SUPERVISOR = "$(xargs <~dev/.pybernetes/run/lock)"
@@ -25,19 +24,6 @@ profile ubuntu flags=(attach_disconnected) {
 }
 """
 """Imitates Ubuntu 24.04's profile `unprivileged_userns`, which applies in a new namespace."""
-
-
-def start(name, script, until="condition=Ready", **limits):
-    """Return a script that creates a pod and waits for it."""
-    container = {"name": "main", "image": "busybox", "command": ["sh", "-c", script]}
-    container |= {"imagePullPolicy": "IfNotPresent", "resources": {"limits": limits}}
-    spec = {"containers": [container], "restartPolicy": "Never", "terminationGracePeriodSeconds": 0}
-    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
-    return f"""
-    eventually sh -c 'echo "$0" | kubectl create -f -' {shlex.quote(json.dumps(pod))}
-    kubectl wait pod/{name} --timeout=200s --for={shlex.quote(until)} ||
-        {{ kubectl describe pods; exit 1; }}
-    """
 
 
 def restriction(vm, name):
