@@ -38,10 +38,20 @@ def _add_this_process(procs_file: str) -> None:
 
 def _find_below(procs_file: str, pid: int) -> str | None:
     """Return the `cgroup.procs` of the descendant cgroup that has a process."""
+    listed_pid = _pid_in_container(pid)
     for parent, children, _files in os.walk(os.path.dirname(procs_file)):
         for child in children:
             candidate = f"{parent}/{child}/cgroup.procs"
             with suppress(FileNotFoundError), open(candidate) as file:  # it may just be removed
-                if str(pid) in file.read().split():
+                if listed_pid in file.read().split():
                     return candidate
     return None
+
+
+def _pid_in_container(pid: int) -> str:
+    """Translate a PID of the host. A cgroup lists those of its reader's PID namespace."""
+    with open(f"/proc/{pid}/status", "rb") as file:
+        for line in file:
+            if line.startswith(b"NSpid:"):
+                return line.split()[-1].decode()
+    return str(pid)  # the kernel has no PID namespaces
