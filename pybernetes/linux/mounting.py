@@ -90,13 +90,16 @@ def change(target: AnyPath, flags: int) -> None:
 
 
 def mount_memory(target: AnyPath, options: str) -> None:
-    """Mount a tmpfs, with `noswap` if the kernel supports it."""
+    """Mount a tmpfs, with `noswap` if the kernel supports it.
+
+    It needs `nodev` of its own, because a mount that propagates into a container keeps its flags.
+    """
     try:
-        mount("tmpfs", target, "tmpfs", options=f"{options},noswap")
+        mount("tmpfs", target, "tmpfs", MS.NODEV, f"{options},noswap")
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
-        mount("tmpfs", target, "tmpfs", options=options)
+        mount("tmpfs", target, "tmpfs", MS.NODEV, options)
 
 
 def mount_overlay(

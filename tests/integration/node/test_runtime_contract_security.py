@@ -266,6 +266,22 @@ async def test_only_standard_devices_work_in_a_volume_on_dev(
     assert refusal.strip().endswith(("Permission denied", "Operation not permitted"))
 
 
+async def test_volume_on_dev_keeps_a_plugins_device_and_redirects_none(
+    confined: Bench, host_dev: Path
+) -> None:
+    if confined.kind != "process":
+        pytest.skip("runc mounts no devices")
+    (host_dev / "allocated").touch()
+    (host_dev / "zero").symlink_to("console")
+    await confined.sandbox()
+    lines = await confined.run(
+        "head -c3 /dev/allocated | wc -c; stat -c %F /dev/console",
+        mounts=[BoundMount(str(host_dev), "/dev")],
+        devices={"/dev/allocated": "/dev/zero"},
+    )
+    assert lines == ["3", "regular empty file"]
+
+
 async def test_tty_does_not_cover_the_console_of_a_volume_on_dev(
     confined: Bench, host_dev: Path
 ) -> None:

@@ -18,6 +18,8 @@ from pybernetes.linux import capabilities
 
 from .pods import Case
 
+TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
+
 
 class Difference(NamedTuple):
     key: str
@@ -62,6 +64,15 @@ def _is_missing_host_device(case: Case, difference: Difference) -> bool:
 def _guards_devices(case: Case, difference: Difference) -> bool:
     is_exempt = _is_privileged(case, difference) or difference.path == "/mnt/random"
     return difference.ours == "1" and not is_exempt
+
+
+def _guards_memory_volume(case: Case, difference: Difference) -> bool:
+    paths = [TOKEN_PATH]
+    for volume, mount in zip(case.spec["volumes"], case.container["volumeMounts"], strict=True):
+        if "secret" in volume or volume.get("emptyDir") == {"medium": "Memory"}:
+            paths.append(mount["mountPath"])
+    resolved_paths = [path.replace("/var/run/", "/run/").rstrip("/") for path in paths]
+    return difference.ours == "1" and difference.path in resolved_paths
 
 
 def _is_image_volume(case: Case, difference: Difference) -> bool:
@@ -123,6 +134,7 @@ EVERYWHERE = (
     Rule("status SigIgn", _ours_is("0" * 16)),  # the reference inherits what make ignores
     Rule("mount (noexec|nosuid) /dev/shm", _ours_is("1")),
     Rule("mount nodev .*", _guards_devices),
+    Rule("mount nodev .*", _guards_memory_volume),
     Rule(f"mount (type|nosuid) {DEVICES}"),
     Rule(f"mount (ro|nodev|noexec) {DEVICES}", _ours_is("0")),
     Rule("mount type .*", _is_image_volume),

@@ -93,15 +93,17 @@ def mount_dev(spec: Spec, entries: DevEntries) -> None:
 
 
 @contextmanager
-def keeping_own_devices() -> Iterator[None]:
-    """Put the standard devices and PTYs back on top of a volume that is mounted on /dev meanwhile.
+def keeping_own_devices(spec: Spec) -> Iterator[None]:
+    """Put the container's devices back on top of a volume that is mounted on /dev meanwhile.
 
     The volume's own nodes cannot be opened, because it has `nodev`. Nothing is created in it.
     """
-    clones = {path: copy_mount(path) for path in (*STANDARD_DEVICES, "/dev/pts", "/dev/ptmx")}
+    paths = (*STANDARD_DEVICES, *spec.devices, "/dev/pts", "/dev/ptmx")
+    clones = {path: copy_mount(path) for path in paths if is_below(path, "/dev")}
     yield
     for path, clone in clones.items():
-        if os.path.exists(path):
+        # A symlink in the volume must not choose which file gets covered.
+        if os.path.exists(path) and os.path.realpath(path) == path:
             mount_points.attach(clone, path)
         else:
             os.close(clone)

@@ -73,7 +73,7 @@ class _MountedRoot:
 
     def mount(self, mount: Mount) -> None:
         if os.path.realpath(mount.target) == "/dev" and not self._spec.privileged:
-            with devices.keeping_own_devices():
+            with devices.keeping_own_devices(self._spec):
                 self._attach(mount)
         else:
             self._attach(mount)
