@@ -260,7 +260,7 @@ class _ChannelWire:
         self._broken = asyncio.Event()
         self._socket = socket
         self._framing = framing
-        self._dropping_since_s: float | None = None
+        self._deadline: asyncio.TimerHandle | None = None
 
     async def feed(self, data: bytes) -> None:
         """Queue the client's input, waiting while the queue is full; b"" means EOF."""
@@ -270,6 +270,8 @@ class _ChannelWire:
     def abort(self) -> None:
         """End the connection, and discard its input, which would block the other ports."""
         self._broken.set()
+        if self._deadline is not None:
+            self._deadline.cancel()
         while not self._input.empty():
             self._input.get_nowait()
 
@@ -282,11 +284,8 @@ class _ChannelWire:
             for message in self._framing.messages(self.channel, data):
                 await self._socket.send(message)
         except Disconnected:
-            now_s = asyncio.get_running_loop().time()
-            if self._dropping_since_s is None:
-                self._dropping_since_s = now_s
-            if now_s - self._dropping_since_s > DROP_OUTPUT_S:
-                raise
+            if self._deadline is None:
+                self._deadline = asyncio.get_running_loop().call_later(DROP_OUTPUT_S, self.abort)
 
     async def send_error(self, text: str) -> None:
         with suppress(Disconnected):  # nobody is left to tell

@@ -1,7 +1,7 @@
 """Runs one build: acquires what its steps share, builds the target, and releases it all."""
 
 from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 
 from pybernetes.uninterrupted import in_thread
 
@@ -11,6 +11,7 @@ from ..images.store import StoredImage, UnpackingStore
 from ..spec import Mode
 from .bases import BaseImages, ImageSources
 from .cache import BuildCache
+from .core.errors import BuildError
 from .progress import Progress
 from .stages import build_target
 from .workspace import Request, Workspace
@@ -44,8 +45,17 @@ async def build(
         )
         try:
             image = await build_target(workspace, BaseImages(workspace, sources))
+        except BuildError:  # but not Ctrl-C, which must not wait
+            with suppress(OSError):  # the step's error matters more
+                await _trim_cache_mounts(cache)
+            raise
         finally:
             await engine.close()
-        if cache.mounts.may_have_grown:  # once for the build, because it measures them all
-            await in_thread(cache.mounts.trim)
+        await _trim_cache_mounts(cache)
         yield image.to_stored()
+
+
+async def _trim_cache_mounts(cache: BuildCache) -> None:
+    """Enforce their size limit once for a build, because that measures them all."""
+    if cache.mounts.may_have_grown:
+        await in_thread(cache.mounts.trim)
