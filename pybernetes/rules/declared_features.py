@@ -12,6 +12,8 @@ GATE: Final = "NodeDeclaredFeatures"
 RESTART_ALL: Final = "RestartAllContainersOnContainerExits"
 POD_RESIZE: Final = "InPlacePodLevelResourcesVerticalScaling"
 INIT_RESIZE: Final = "InPlacePodVerticalScalingInitContainers"
+RESTART_ALL_ACTION: Final = "RestartAllContainers"
+"""The action of a restart rule that needs the feature RESTART_ALL."""
 
 
 def required_by(spec: Any) -> tuple[str, ...]:
@@ -23,7 +25,7 @@ def can_restart_all(spec: Any) -> bool:
     """Return whether any container of a pod has a RestartAllContainers rule."""
     for container in (*spec.init_containers, *spec.containers):
         for rule in container.restart_policy_rules:
-            if rule.action == "RestartAllContainers":
+            if rule.action == RESTART_ALL_ACTION:
                 return True
     return False
 

@@ -108,7 +108,7 @@ def test_a_test_cluster_with_a_mount_is_taken_from_pytest(tmp_path, share):
     assert not close_test_cluster_with_mount(tmp_path, share).is_relative_to(tmp_path.parent)
 
 
-def test_it_is_also_taken_from_a_basetemp_on_another_mount(tmp_path, share):
+def test_a_test_cluster_with_a_mount_is_taken_from_a_basetemp_on_another_mount(tmp_path, share):
     disk = tmp_path / "disk"
     (tmp_path / "content/basetemp").mkdir(parents=True)
     with bound(tmp_path / "content", disk):

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from pybernetes.api.core_v1 import Container, ContainerRestartRule, Pod
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules.declared_features import RESTART_ALL_ACTION
 
 from .observed import ContainerRun, Observed, Phase
 
@@ -20,7 +21,6 @@ RESET_AFTER_S = 600
 Source: kubelet's HasExpiredFunc.
 """
 RETRY_INITIAL_S, RETRY_MAX_S = 1, 60
-RESTART_ALL = "RestartAllContainers"
 NOT_MOUNTED = "ContainerCreating"
 """The reason of a container that waits for a volume. Differs: it has the cause as its message."""
 PULL_FAILED, PULL_BACKOFF = "ErrImagePull", "ImagePullBackOff"
@@ -104,7 +104,7 @@ def reset_of(pod: Pod, observed: Observed) -> Reset | None:
         for run in observed.runs.get(container.name, ()):
             if run.phase is Phase.EXITED and run.finished_at is not None:
                 rule = _rule(container, run.exit_code)
-                if rule is not None and rule.action == RESTART_ALL:
+                if rule is not None and rule.action == RESTART_ALL_ACTION:
                     exits.append((run.finished_at, run.name, run.attempt))
     if not exits:
         return None
