@@ -179,6 +179,12 @@ def open_channels(api: Any, *ports: str) -> Any:
     return socket
 
 
+def last_line_of(command: Any) -> str:
+    """Wait for a command's end. `readline_stdout` misses a line that arrives with the close."""
+    command.run_forever(timeout=TIMEOUT_S)
+    return command.read_all().splitlines()[-1]
+
+
 @pytest.mark.parametrize("writes", [[8_000_000], [10_000] * 800], ids=["large", "small"])
 def test_port_gets_all_input_of_a_client_that_has_left(api: Any, writes: list[int]) -> None:
     counter = start_command(api, "python3", "-c", BYTE_COUNTER)
@@ -186,7 +192,7 @@ def test_port_gets_all_input_of_a_client_that_has_left(api: Any, writes: list[in
     for size in writes:
         socket.send_binary(b"\0" + bytes(size))
     socket.close()
-    assert counter.readline_stdout(timeout=TIMEOUT_S) == "8000000"
+    assert last_line_of(counter) == "8000000"
     counter.close()
 
 
@@ -195,7 +201,7 @@ def test_port_that_responds_gets_all_input_of_a_client_that_has_left(api: Any) -
     socket = open_channels(api, counter.readline_stdout(timeout=TIMEOUT_S))
     socket.send_binary(b"\0" + bytes(2_000_000))
     socket.close(timeout=TIMEOUT_S)
-    assert counter.readline_stdout(timeout=TIMEOUT_S) == "2000000"
+    assert last_line_of(counter) == "2000000"
     counter.close()
 
 
