@@ -7,7 +7,7 @@ from typing import Protocol, assert_never
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.kinds import Kind
-from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
@@ -163,7 +163,23 @@ class Performer:
             raise errors.Conflict(
                 f"{cached.namespace}/{cached.name} is deleted or terminating and cannot adopt"
             )
-        await self._patch(adoption_patch(action), record_write)
+        orphan = action.obj.metadata
+        try:
+            adopted = await self._client.patch(
+                type(action.obj),
+                orphan.name,
+                adoption_patch(action),
+                orphan.namespace,
+                patch_type=PatchType.STRATEGIC,
+            )
+        except errors.Invalid as error:
+            if _is_too_late_to_adopt(error):
+                raise errors.Conflict(error.message) from error
+            raise
+        record_write(adopted, False)
+        self._log.debug(
+            "adopted", kind=action.obj.resource.kind, namespace=orphan.namespace, name=orphan.name
+        )
 
     async def _batch(self, batch: Batch, record_write: RecordWrite) -> None:
         """Perform a batch; wait for the requests in flight, then raise the first failure.
@@ -243,6 +259,13 @@ class Performer:
         if events is not None and events.reason_failed:
             text = events.message_failed.replace("{error}", error.message)
             self._events.event(events.about, "Warning", events.reason_failed, text)
+
+
+def _is_too_late_to_adopt(error: errors.Invalid) -> bool:
+    """Whether an orphan was replaced, got another controller or began to terminate meanwhile."""
+    fields = ("metadata.uid", "metadata.ownerReferences", "metadata.finalizers")
+    causes = error.details.get("causes") or ()
+    return any(cause.get("field") in fields for cause in causes)
 
 
 def _is_namespace_terminating(error: errors.ApiError) -> bool:

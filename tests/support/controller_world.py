@@ -20,6 +20,8 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import patch, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.schema import scheme
+from pybernetes.schema.merge import strategic_merge
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import (
     Action,
@@ -27,6 +29,7 @@ from pybernetes.services.controller.core.actions import (
     Batch,
     Create,
     Delete,
+    Object,
     Patch,
     RecheckAt,
     RecordEvent,
@@ -244,13 +247,10 @@ class World(View):
             case Create(kind, tree):
                 self.create(kind, tree)
             case Adopt():
-                return self.perform(adoption_patch(action))
+                self._adopt(action)
             case Delete(obj) | Patch(obj):
                 meta = obj.metadata
-                live = self.objects.get((obj.resource.plural, meta.name))
-                if live is None or live["metadata"]["uid"] != meta.uid:
-                    raise Conflict(meta.name)
-                version = live["metadata"]["resourceVersion"]
+                version = self._stored(obj)["metadata"]["resourceVersion"]
                 if action.is_versioned and version != meta.resource_version:
                     raise Conflict(meta.name)
                 if isinstance(action, Delete):
@@ -280,6 +280,23 @@ class World(View):
             if self.round(faults) + self.nodes(self) == 0:
                 return
         raise AssertionError("never quiet")
+
+    def _stored(self, obj: Object) -> Json:
+        """Return the current state of a cached object. Raises Conflict if its uid is gone."""
+        live = self.objects.get((obj.resource.plural, obj.metadata.name))
+        if live is None or live["metadata"]["uid"] != obj.metadata.uid:
+            raise Conflict(obj.metadata.name)
+        return live
+
+    def _adopt(self, action: Adopt) -> None:
+        """Raises Conflict if the object would have two controllers."""
+        current = self._stored(action.obj)["metadata"]
+        schema = scheme.load().types["meta.v1.ObjectMeta"]
+        merged = strategic_merge(schema, current, adoption_patch(action)["metadata"])
+        controllers = [ref for ref in merged["ownerReferences"] if ref.get("controller")]
+        if len(controllers) > 1:
+            raise Conflict(current["name"])
+        self.edit(type(action.obj), current["name"], {"metadata": merged})
 
     def _reconcile(self, loop: Loop, key: tuple[int, str], faults: Faults) -> int:
         min_revisions = self._min_revisions.setdefault(key, {})

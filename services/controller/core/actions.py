@@ -81,7 +81,7 @@ class Patch:
 
 @dataclass(frozen=True, slots=True)
 class Adopt:
-    """Make `owner` the controller of an orphan, if the owner still exists."""
+    """Make `owner` the controller of the orphan with this uid, if the owner still exists."""
 
     owner: Object
     obj: Object

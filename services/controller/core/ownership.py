@@ -77,11 +77,16 @@ def without_finalizer(obj: Object, finalizer: str) -> Json:
     return {"finalizers": [name for name in obj.metadata.finalizers if name != finalizer]}
 
 
-def adoption_patch(adopt: Adopt) -> Patch:
-    """Return the patch that performs an adoption."""
-    meta = adopt.obj.metadata
-    refs = [*map(tree_of, meta.owner_references), controller_reference(adopt.owner)]
-    change: Json = {"ownerReferences": refs}
-    if adopt.finalizer and adopt.finalizer not in meta.finalizers:
-        change["finalizers"] = [*meta.finalizers, adopt.finalizer]
-    return Patch(adopt.obj, {"metadata": change})
+def adoption_patch(adopt: Adopt) -> Json:
+    """Return the strategic merge patch of an adoption. Source: ownerRefControllerPatch.
+
+    It has no resourceVersion, because a new pod is bound and started meanwhile. A ReplicaSet that
+    adopted a surplus pod only after that could delete an older pod in its place.
+    """
+    metadata: Json = {
+        "uid": adopt.obj.metadata.uid,
+        "ownerReferences": [controller_reference(adopt.owner)],
+    }
+    if adopt.finalizer:
+        metadata["finalizers"] = [adopt.finalizer]
+    return {"metadata": metadata}
