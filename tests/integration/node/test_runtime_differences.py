@@ -8,18 +8,15 @@ that need cgroup v2, AppArmor or reserved huge pages are in tests/hosts/test_con
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import pytest
 
 from pybernetes.linux.mounting import MS, mount, unmount
-from pybernetes.testing.ports import free_port
-from tests.support.container_differential.sides import NOT_STARTED
-from tests.support.data_histories.clusters import user_of
+from tests.support.container_differential.sides import NOT_STARTED, cluster_with_images
 from tests.support.image_layers import Entry, busybox, folder, image, layer, link
-from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, run
+from tests.support.local_cluster import LocalCluster, attempt, run
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs("containerd", "kubectl", "libseccomp", "namespaces")
@@ -310,14 +307,14 @@ def test_exec_fails_on_both_after_a_container_has_removed_its_cgroup(request, si
 
 @pytest.fixture(scope="module")
 def ours(host_directory):
-    with _cluster("root") as cluster:
+    with cluster_with_images(_image_archive(), "root") as cluster:
         yield _run_rows(cluster, ROWS, host_directory)
 
 
 @pytest.fixture(scope="module")
 def containerd(host_directory):
     rows = {name: row for name, row in ROWS.items() if row.containerd}
-    with _cluster("cri") as cluster:
+    with cluster_with_images(_image_archive(), "cri") as cluster:
         yield _run_rows(cluster, rows, host_directory)
 
 
@@ -333,18 +330,6 @@ def host_directory(tmp_path_factory):
         yield path
     finally:
         unmount(path)
-
-
-@contextmanager
-def _cluster(mode: str) -> Iterator[LocalCluster]:
-    with ExitStack() as stack:
-        user = user_of(mode, stack)
-        flags = ("--nodes=1", f"--api-port={free_port()}", f"--owner={os.getpid()}")
-        stack.callback(run, PYBERNETES, "down", "--purge", prefix=user.prefix)
-        run(PYBERNETES, "up", *user.flags, *flags, prefix=user.prefix)
-        (user.home / "images.tar").write_bytes(_image_archive())
-        run(PYBERNETES, "load", user.home / "images.tar", prefix=user.prefix)
-        yield LocalCluster(user.home / "data", api_port=0)
 
 
 def _image_archive() -> bytes:

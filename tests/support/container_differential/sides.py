@@ -28,7 +28,7 @@ def run_cases(
 ) -> dict[str, Report]:
     """Run cases on a new cluster; return the reports by the name of their case."""
     reports = {}
-    with _cluster(mode, host, program, images.archive(cases)) as cluster:
+    with cluster_with_images(images.archive(cases), mode, host, program) as cluster:
         _create(cluster, SHARED_OBJECTS)
         for first in range(0, len(cases), PODS_AT_ONCE):
             batch = cases[first : first + PODS_AT_ONCE]
@@ -41,7 +41,10 @@ def run_cases(
 
 
 @contextmanager
-def _cluster(mode: str, host: str, program: Path, archive: bytes) -> Iterator[LocalCluster]:
+def cluster_with_images(
+    archive: bytes, mode: str, host: str = "usual", program: Path = PYBERNETES
+) -> Iterator[LocalCluster]:
+    """Run a cluster of one node that has loaded an archive of images."""
     with ExitStack() as stack:
         user = user_of(mode, stack)
         (user.home / "images.tar").write_bytes(archive)
