@@ -78,20 +78,31 @@ ARM_PRIVATE_CALLS = 0xF0000
 """Calls below this number are numbered by age. ARM's private calls start here, and x32's follow."""
 
 
+class Filter(NamedTuple):
+    """The arguments of seccomp(2)."""
+
+    program: str
+    """Base64-encoded BPF."""
+    flags: int
+
+
+NO_FILTER: Final = Filter(program="", flags=0)
+
+
 @memoized
-def compiled(text: str, capabilities: frozenset[str]) -> str:
-    """Compile a profile to base64-encoded BPF. Raises ValueError if it is invalid."""
+def compiled(text: str, capabilities: frozenset[str]) -> Filter:
+    """Compile a profile. Raises ValueError if it is invalid."""
     library = _load_library()
     try:
-        program = _compile_profile(library, json.loads(text), capabilities)
+        profile = json.loads(text)
+        program = _compile_profile(library, profile, capabilities)
     except (KeyError, TypeError, AttributeError, struct.error, json.JSONDecodeError) as error:
         raise ValueError(f"not a seccomp profile: {error!r}") from error
-    return base64.b64encode(program).decode()
+    return Filter(base64.b64encode(program).decode(), _flags_of(profile))
 
 
-def flags_of(text: str) -> int:
-    """Return the flags of seccomp(2) for a profile that compiles. Raises ValueError."""
-    names = json.loads(text).get("flags") or []
+def _flags_of(profile: JsonObject) -> int:
+    names = profile.get("flags") or []
     if not isinstance(names, list):
         raise ValueError("not a seccomp profile: flags must be a list")
     flags = 0

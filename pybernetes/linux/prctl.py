@@ -10,7 +10,6 @@ from .libc import call, checked, libc
 SET_PDEATHSIG = 1
 SET_DUMPABLE = 4
 SET_KEEPCAPS = 8
-SET_SECCOMP = 22
 CAPBSET_READ = 23
 CAPBSET_DROP = 24
 SET_SECUREBITS = 28
@@ -18,7 +17,6 @@ SET_NAME = 15
 SET_CHILD_SUBREAPER = 36
 SET_NO_NEW_PRIVS = 38
 
-SECCOMP_MODE_FILTER = 2
 SECCOMP_SET_MODE_FILTER = 1
 SYS_SECCOMP = {"x86_64": 317, "aarch64": 277, "riscv64": 277, "ppc64le": 358, "s390x": 348}
 INSTRUCTION_BYTES = 8
@@ -52,10 +50,7 @@ def adopt_orphans() -> None:
 
 
 def load_seccomp(code: bytes, flags: int = 0) -> None:
-    """Install a seccomp filter. Only seccomp(2) takes flags."""
+    """Install a seccomp filter. This uses seccomp(2), because prctl(2) takes no flags."""
     program = ctypes.byref(_Filter(length=len(code) // INSTRUCTION_BYTES, instructions=code))
-    if flags:
-        number = SYS_SECCOMP[os.uname().machine]
-        checked(libc.syscall(number, SECCOMP_SET_MODE_FILTER, flags, program), "seccomp flags")
-    else:
-        checked(libc.prctl(SET_SECCOMP, SECCOMP_MODE_FILTER, program, 0, 0), "seccomp")
+    number = SYS_SECCOMP[os.uname().machine]
+    checked(libc.syscall(number, SECCOMP_SET_MODE_FILTER, flags, program), "seccomp")

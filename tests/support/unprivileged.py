@@ -76,7 +76,7 @@ def _main(*command: str) -> None:
         profiles = [{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}]
         command = command[1:]
     for each in profiles:
-        prctl.load_seccomp(b64decode(seccomp.compiled(json.dumps(each), default)))
+        prctl.load_seccomp(b64decode(seccomp.compiled(json.dumps(each), default).program))
     keep_after_exec(numbers(default))
     os.execvp(command[0], command)
 

@@ -5,7 +5,7 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any, Final
 
-from pybernetes.engine.seccomp import compiled, flags_of
+from pybernetes.engine.seccomp import NO_FILTER, compiled
 from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import Spec
 
@@ -31,8 +31,7 @@ def confined(spec: Spec, node: Config, sandbox: dict[str, Any], config: Containe
     try:
         if security.seccomp == RUNTIME_DEFAULT:
             text = json.dumps(runtime_default(granted))
-        seccomp = "" if security.seccomp == UNCONFINED else compiled(text, granted)
-        seccomp_flags = flags_of(text) if seccomp else 0
+        seccomp = NO_FILTER if security.seccomp == UNCONFINED else compiled(text, granted)
     except ValueError as error:
         raise StartError("CreateContainerError", str(error)) from error
     return spec._replace(
@@ -41,8 +40,8 @@ def confined(spec: Spec, node: Config, sandbox: dict[str, Any], config: Containe
         no_new_privileges=security.no_new_privileges,
         read_only_root=security.read_only_root,
         masked_proc=security.masked_proc,
-        seccomp=seccomp,
-        seccomp_flags=seccomp_flags,
+        seccomp=seccomp.program,
+        seccomp_flags=seccomp.flags,
         apparmor=_apparmor(security.apparmor),
     )
 

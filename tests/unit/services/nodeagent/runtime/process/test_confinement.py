@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.engine.seccomp import LIBRARY, MACHINES, compiled, flags_of
+from pybernetes.engine.seccomp import LIBRARY, MACHINES, compiled
 from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import IDS_PER_NAMESPACE
 from pybernetes.engine.stopping import number_of
@@ -55,7 +55,7 @@ def test_capability_numbers_match_the_kernel() -> None:
 def test_default_seccomp_filter_is_smaller_with_more_capabilities() -> None:
     def size(*granted: str) -> int:
         text = json.dumps(runtime_default(granted))
-        return len(base64.b64decode(compiled(text, frozenset(granted))))
+        return len(base64.b64decode(compiled(text, frozenset(granted)).program))
 
     assert size() > size("SYS_ADMIN") > 0
     assert size() % 8 == 0, "instructions have eight bytes"
@@ -148,11 +148,17 @@ def test_seccomp_profile_semantics_match_runc() -> None:
     profile = json.dumps({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules})
     umask, getpid, clone3 = 95, 39, 435
     calls = [f"{umask} 1", f"{umask} 2", f"{umask} 3", f"{getpid}", f"{clone3} 0 0"]
-    command = [sys.executable, "-c", UNDER_PROFILE, compiled(profile, frozenset()), *calls]
+    command = [sys.executable, "-c", UNDER_PROFILE, compiled(profile, frozenset()).program, *calls]
     errors = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
     assert errors == ["0", "0", "1", "1", "38"]  # EPERM, and ENOSYS for a newer syscall
 
 
+def compiled_flags(names: object) -> int:
+    profile = {"defaultAction": "SCMP_ACT_ALLOW", "flags": names}
+    return compiled(json.dumps(profile), frozenset()).flags
+
+
+@pytest.mark.needs("libseccomp")
 @pytest.mark.parametrize(
     ("names", "flags"),
     [
@@ -163,13 +169,14 @@ def test_seccomp_profile_semantics_match_runc() -> None:
     ],
 )
 def test_seccomp_flags_become_the_kernels_bits(names: list[str] | None, flags: int) -> None:
-    assert flags_of(json.dumps({"flags": names})) == flags
+    assert compiled_flags(names) == flags
 
 
+@pytest.mark.needs("libseccomp")
 @pytest.mark.parametrize("names", [["SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV"], [{}], 2])
 def test_other_seccomp_flags_are_refused(names: object) -> None:
     with pytest.raises(ValueError, match=r"is not supported|must be a list"):
-        flags_of(json.dumps({"flags": names}))
+        compiled_flags(names)
 
 
 @pytest.mark.needs("libseccomp")
