@@ -306,7 +306,8 @@ def _move_from_pytest(data_dir: Path) -> Path:
     """Rename a directory to a place that pytest does not clean; return where it is then.
 
     A rename cannot leave a file system, so with --basetemp on another one, the place is the
-    outermost parent that allows it.
+    outermost parent that allows it, which for root may be `/`. If --basetemp is itself a mount
+    point, the directory cannot leave it, and the user must unmount before pytest runs again.
     """
     for parent in (Path(gettempdir()), *reversed(data_dir.parents)):
         with suppress(OSError):  # it is on another file system, or not writable

@@ -199,5 +199,6 @@ def _count_oom_kills(path: str) -> int:
 
 def _write_record(path: str, record: Started | Exited) -> None:
     with open(f"{path}.partial", "w") as file:
+        # json.dump would run the encoder in Python, and dirty pages that the shims share.
         file.write(json.dumps(record._asdict()))
     os.rename(f"{path}.partial", path)
