@@ -3,7 +3,7 @@
 import ctypes
 import errno
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import NamedTuple
 
@@ -26,6 +26,7 @@ AT_RECURSIVE = 0x8000
 AT_EMPTY_PATH = 0x1000
 AT_FDCWD = -100
 MOVE_MOUNT_F_EMPTY_PATH = 4
+MOVE_MOUNT_T_EMPTY_PATH = 0x40
 MOUNT_ATTR_IDMAP = 1 << 20
 
 AnyPath = str | os.PathLike[str]
@@ -159,11 +160,21 @@ def copy_mount(
     return tree
 
 
-def put_mount(tree: int, target: str) -> None:
-    """Attach a mount returned by `copy_mount`, and close its descriptor."""
-    path = os.fsencode(target)
-    result = libc.syscall(SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, path, MOVE_MOUNT_F_EMPTY_PATH)
-    checked(result, f"mounting on {target}")
+def put_mount(tree: int, target: str, *, check: Callable[[int], None] | None = None) -> None:
+    """Attach a mount returned by `copy_mount`, and close its descriptor.
+
+    `check` may refuse the target by raising. It gets a descriptor of the very file that will be
+    covered, which no symlink can redirect afterwards.
+    """
+    mount_point = os.open(target, os.O_PATH | os.O_NOFOLLOW)
+    try:
+        if check:
+            check(mount_point)
+        flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
+        result = libc.syscall(SYS_MOVE_MOUNT, tree, b"", mount_point, b"", flags)
+        checked(result, f"mounting on {target}")
+    finally:
+        os.close(mount_point)
     os.close(tree)
 
 

@@ -1,6 +1,5 @@
 """Chooses the directory in which a user's clusters share the layers of their images."""
 
-import ctypes
 import errno
 import os
 import pwd
@@ -8,7 +7,7 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from pybernetes.linux.libc import checked, libc
+from pybernetes.linux import file_systems
 
 from ..host import user_namespace
 
@@ -26,8 +25,6 @@ LAYER_FILE_SYSTEMS = (
     0x01021994,  # tmpfs
 )
 """The types that can hold layers, and that only this machine mounts. Source: statfs(2)."""
-STATFS_WORDS = 32
-"""Room for a struct statfs, whose first word is the type."""
 FREE_BYTES_MIN = 10 * 10**9
 """The free space that a store needs on another disk than its cluster's.
 
@@ -68,7 +65,7 @@ def for_new_cluster(own: Path) -> Path | None:
     parent = nearest_existing(directory)
     if parent.stat().st_dev == nearest_existing(own).stat().st_dev:
         return directory if is_local(parent) else None
-    if _file_system_type(parent) not in LAYER_FILE_SYSTEMS:
+    if file_systems.type_of(parent) not in LAYER_FILE_SYSTEMS:
         return None
     has_room = shutil.disk_usage(parent).free >= FREE_BYTES_MIN
     return directory if has_room else None
@@ -107,10 +104,4 @@ def nearest_existing(path: Path) -> Path:
 
 def is_local(path: Path) -> bool:
     """Return whether a path is on one of the usual file systems that no other machine serves."""
-    return _file_system_type(path) in (*LAYER_FILE_SYSTEMS, OVERLAYFS)
-
-
-def _file_system_type(path: Path) -> int:
-    fields = (ctypes.c_ulong * STATFS_WORDS)()
-    checked(libc.statfs(os.fsencode(path), fields), path=path)
-    return int(fields[0])
+    return file_systems.type_of(path) in (*LAYER_FILE_SYSTEMS, OVERLAYFS)

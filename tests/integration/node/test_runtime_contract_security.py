@@ -297,6 +297,14 @@ async def test_tty_does_not_cover_the_console_of_a_volume_on_dev(
     assert [line.rstrip("\r") for line in lines] == ["regular empty file"]
 
 
+async def test_device_in_proc_is_refused(confined: Bench) -> None:
+    if confined.kind != "process":
+        pytest.skip("runc mounts no devices")
+    await confined.sandbox()
+    with pytest.raises(StartError, match="mounting on /proc/version: it is inside /proc"):
+        await confined.run("true", devices={"/proc/version": "/dev/zero"})
+
+
 async def test_non_root_user_can_reopen_dev_stdout(confined: Bench) -> None:
     await confined.sandbox()
     assert await confined.run("echo hello > /dev/stdout", user=1000) == ["hello"]

@@ -147,6 +147,8 @@ MOUNTS = {
         ours="sysfs",
         containerd="tmpfs",
     ),
+}
+PROC = {
     "host-path-on-proc": Row(
         script="stat -c %F /proc/keys",
         volume=host_path("/proc"),
@@ -154,6 +156,44 @@ MOUNTS = {
         host_has="/proc/keys",
         ours="regular empty file",
         containerd="character special file",
+    ),
+    "other-volume-on-proc": Row(
+        volume={"emptyDir": {}},
+        mount={"mountPath": "/proc"},
+        ours="StartError: .*mounting on /proc: only a procfs may cover /proc",
+        containerd="StartError: .*not of type proc.*",
+    ),
+    "volume-linked-into-proc": Row(
+        image="linked-volume",
+        volume={"emptyDir": {}},
+        ours="StartError: .*mounting on /proc/sysvipc: it is inside /proc",
+        containerd="StartError: .*inside /proc.*",
+    ),
+    "volume-linked-into-proc-past-a-loop": Row(
+        image="looped-volume",
+        volume={"emptyDir": {}},
+        ours="StartError: .*inside /proc",
+        containerd="StartError: .*too many levels of symbolic links.*",
+    ),
+    "volume-on-dev-stdout": Row(
+        script="head -c5 /dev/stdout",
+        volume=host_path("/proc/version"),
+        mount={"mountPath": "/dev/stdout"},
+        ours="Linux",
+        containerd="Linux",
+    ),
+    "file-of-lxcfs": Row(
+        script="head -c5 /proc/uptime",
+        volume=host_path("/proc/version"),
+        mount={"mountPath": "/proc/uptime"},
+        ours="Linux",
+        containerd="Linux",
+    ),
+    "volume-on-the-root": Row(
+        volume={"emptyDir": {}},
+        mount={"mountPath": "/"},
+        ours="StartError: .*would cover the container's root",
+        containerd="StartError: .*",
     ),
 }
 NAMESPACES = {
@@ -265,7 +305,7 @@ SECCOMP = {
         containerd="StartError: .*seccomp flag.*",
     ),
 }
-ROWS = DEVICES | MOUNTS | NAMESPACES | CGROUPS | SETTINGS | SECCOMP
+ROWS = DEVICES | MOUNTS | PROC | NAMESPACES | CGROUPS | SETTINGS | SECCOMP
 
 
 @pytest.mark.parametrize("name", ROWS)
@@ -340,6 +380,12 @@ def _image_archive() -> bytes:
         "plain": [],
         "with-volume": [Entry("volume/data/from-image")],
         "linked-hosts": [Entry("etc/linked"), link("etc/hosts", "linked")],
+        "linked-volume": [link("volume", "/proc/sysvipc")],
+        "looped-volume": [
+            link("loop", "loop"),
+            link("kernel", "/proc"),
+            link("volume", "loop/../kernel/sysvipc"),
+        ],
         "largest-passwd": [Entry("etc/passwd", largest)],
         "oversized-passwd": [Entry("etc/passwd", largest + b"\n")],
         "oversized-group": [Entry("etc/group", largest + b"\n")],

@@ -24,16 +24,16 @@ STANDARD_DEVICES = (
     "/dev/urandom",
     "/dev/tty",
 )
-SYMLINKS = {
+SYMLINKS_TO_PROC = {
     "/dev/fd": "/proc/self/fd",
     "/dev/stdin": "/proc/self/fd/0",
     "/dev/stdout": "/proc/self/fd/1",
     "/dev/stderr": "/proc/self/fd/2",
-    "/dev/ptmx": "pts/ptmx",
 }
 DIRECTORIES = ("/dev/pts", "/dev/mqueue", "/dev/shm")
 CONSOLE = "/dev/console"
-NEVER_THE_HOSTS = frozenset({*STANDARD_DEVICES, *SYMLINKS, *DIRECTORIES, CONSOLE})
+PTMX = "/dev/ptmx"
+NEVER_THE_HOSTS = frozenset({*STANDARD_DEVICES, *SYMLINKS_TO_PROC, *DIRECTORIES, CONSOLE, PTMX})
 """The entries that are a container's own, even if it is privileged."""
 TUN = "/dev/net/tun"
 """runc lets every container use this device too, but does not create it."""
@@ -62,7 +62,7 @@ def is_harmless(path: str) -> bool:
 def collect(spec: Spec) -> DevEntries:
     sources = {path: path for path in STANDARD_DEVICES}
     sources.update(spec.devices)
-    sources.pop("/dev/ptmx", None)  # as in runc; the host's would create PTYs outside /dev/pts
+    sources.pop(PTMX, None)  # as in runc; the host's would create PTYs outside /dev/pts
     clones = _clone_devices(sources, spec.scratch)
     if spec.shm:
         clones["/dev/shm"] = copy_mount(spec.shm)
@@ -74,10 +74,7 @@ def mount_dev(spec: Spec, entries: DevEntries) -> None:
     mount_points.create_for_kernel("/dev")
     options = f"mode=755,size=64m,uid={spec.first_user},gid={spec.first_user}"
     mount("tmpfs", "/dev", "tmpfs", MS.NOSUID | device_flags(spec), options)
-    for path, target in SYMLINKS.items():
-        os.symlink(target, path)
-    if os.path.exists("/proc/kcore"):
-        os.symlink("/proc/kcore", "/dev/core")
+    _link_to_proc(spec)
     for path in DIRECTORIES:
         os.mkdir(path)
     _mount_terminals(spec)
@@ -98,7 +95,7 @@ def keeping_own_devices(spec: Spec) -> Iterator[None]:
 
     The volume's own nodes cannot be opened, because it has `nodev`. Nothing is created in it.
     """
-    paths = (*STANDARD_DEVICES, *spec.devices, "/dev/pts", "/dev/ptmx")
+    paths = (*STANDARD_DEVICES, *spec.devices, "/dev/pts", PTMX)
     clones = {path: copy_mount(path) for path in paths if is_below(path, "/dev")}
     yield
     for path, clone in clones.items():
@@ -119,11 +116,23 @@ def mount_console(spec: Spec, terminal: int) -> None:
         mount_points.attach(copy_mount(f"/proc/self/fd/{terminal}"), CONSOLE)
 
 
+def _link_to_proc(spec: Spec) -> None:
+    """Create /dev/stdout and its like, except where a volume takes their place, as in runc."""
+    symlinks = dict(SYMLINKS_TO_PROC)
+    if os.path.exists("/proc/kcore"):
+        symlinks["/dev/core"] = "/proc/kcore"
+    volume_targets = {os.path.normpath(volume.target) for volume in spec.mounts}
+    for path, target in symlinks.items():
+        if path not in volume_targets:
+            os.symlink(target, path)
+
+
 def _mount_terminals(spec: Spec) -> None:
     options = "newinstance,ptmxmode=0666,mode=0620"
     if users.last_ids().gid >= TTY_GID:  # without subordinate IDs, there is only one group
         options += f",gid={spec.first_user + TTY_GID}"
     mount("devpts", "/dev/pts", "devpts", MS.NOSUID | MS.NOEXEC, options)
+    os.symlink("pts/ptmx", PTMX)
 
 
 def _clone_devices(sources: Mapping[str, str], scratch: str) -> dict[str, int]:

@@ -5,6 +5,7 @@ import stat
 from collections.abc import Sequence
 from contextlib import suppress
 
+from pybernetes.linux.file_systems import is_procfs
 from pybernetes.linux.mounting import MS, change, is_below, mount, put_mount
 
 from ...spec import StartError
@@ -13,6 +14,22 @@ DIRECTORY_MODE = 0o755
 FILE_MODE = 0o644
 HOST_ORIGINALS = "/.machine"
 """Holds the host's directories that `_make_writable` has covered."""
+REPLACEABLE_IN_PROC = (
+    "/proc/cpuinfo",
+    "/proc/diskstats",
+    "/proc/loadavg",
+    "/proc/meminfo",
+    "/proc/slabinfo",
+    "/proc/stat",
+    "/proc/swaps",
+    "/proc/sys/crypto/fips_enabled",
+    "/proc/sys/kernel/ns_last_pid",
+    "/proc/uptime",
+)
+"""The files that runc lets a volume cover, most of them for LXCFS.
+
+runc also lists /proc/net/dev, but refuses it, because /proc/net is a symlink.
+"""
 
 
 def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> str:
@@ -23,7 +40,7 @@ def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> str:
     elif not os.path.lexists(target):
         create_directory(os.path.dirname(target), keep=keep)
         os.close(os.open(target, os.O_CREAT | os.O_WRONLY, FILE_MODE))
-    put_mount(clone, target)
+    put_mount(clone, target, check=lambda mount_point: _protect_proc(clone, mount_point, target))
     return target
 
 
@@ -72,6 +89,28 @@ def remount_read_only(path: str) -> None:
     """Make one mount read-only."""
     kept_flags = os.statvfs(path).f_flag & MS.INERT  # a remount clears those that it does not name
     change(path, MS.BIND | MS.REMOUNT | MS.RDONLY | kept_flags)
+
+
+def _protect_proc(clone: int, mount_point: int, target: str) -> None:
+    """Raise StartError if a mount would cover a part of /proc, or the root and so all of it.
+
+    A start and each exec request their AppArmor profile by writing to the container's /proc, so
+    that must stay the kernel's. Source: runc, checkProcMount.
+    """
+    covered = os.fstat(mount_point)
+    if _is_same_file(covered, "/"):
+        raise StartError(f"mounting on {target}: it would cover the container's root")
+    is_in_proc = is_procfs(mount_point) and covered.st_dev == os.stat("/proc").st_dev
+    if not is_in_proc or any(_is_same_file(covered, path) for path in REPLACEABLE_IN_PROC):
+        return
+    if not _is_same_file(covered, "/proc"):
+        raise StartError(f"mounting on {target}: it is inside /proc")
+    if not is_procfs(clone):
+        raise StartError(f"mounting on {target}: only a procfs may cover /proc")
+
+
+def _is_same_file(file: os.stat_result, path: str) -> bool:
+    return os.path.exists(path) and os.path.samestat(file, os.stat(path))
 
 
 def _make_writable(directory: str) -> None:
