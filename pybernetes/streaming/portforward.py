@@ -45,7 +45,10 @@ PORTS_MAX = 100
 QUEUED_CHUNKS_MAX = 4
 """Input that waits for one port, before the whole websocket stops being read."""
 DROP_OUTPUT_S = 30.0
-"""How long a pod may write to a client that has left. It might never read the remaining input."""
+"""How long a connection lasts after the pod's first output for a client that has left.
+
+Without this limit, a pod that never reads the remaining input would keep it open.
+"""
 
 log = get_logger("portforward")
 

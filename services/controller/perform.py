@@ -262,7 +262,7 @@ class Performer:
 
 
 def _is_too_late_to_adopt(error: errors.Invalid) -> bool:
-    """Whether an orphan was replaced, got another controller or began to terminate meanwhile."""
+    """Whether an orphan was replaced, got another controller, or accepts no more finalizers."""
     fields = ("metadata.uid", "metadata.ownerReferences", "metadata.finalizers")
     causes = error.details.get("causes") or ()
     return any(cause.get("field") in fields for cause in causes)

@@ -289,12 +289,13 @@ class World(View):
         return live
 
     def _adopt(self, action: Adopt) -> None:
-        """Raises Conflict if the object would have two controllers."""
+        """Raises Conflict for a second controller, or for a finalizer that comes too late."""
         current = self._stored(action.obj)["metadata"]
         schema = scheme.load().types["meta.v1.ObjectMeta"]
         merged = strategic_merge(schema, current, adoption_patch(action)["metadata"])
         controllers = [ref for ref in merged["ownerReferences"] if ref.get("controller")]
-        if len(controllers) > 1:
+        adds_finalizer = set(merged.get("finalizers", ())) > set(current.get("finalizers", ()))
+        if len(controllers) > 1 or (adds_finalizer and "deletionTimestamp" in current):
             raise Conflict(current["name"])
         self.edit(type(action.obj), current["name"], {"metadata": merged})
 

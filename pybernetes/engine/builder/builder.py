@@ -56,6 +56,6 @@ async def build(
 
 
 async def _trim_cache_mounts(cache: BuildCache) -> None:
-    """Enforce their size limit once for a build, because that measures them all."""
+    """Enforce the cache mounts' size limit. It runs once per build, because measuring is slow."""
     if cache.mounts.may_have_grown:
         await in_thread(cache.mounts.trim)

@@ -81,7 +81,11 @@ class Patch:
 
 @dataclass(frozen=True, slots=True)
 class Adopt:
-    """Make `owner` the controller of the orphan with this uid, if the owner still exists."""
+    """Make `owner` the controller of an orphan, if the owner still exists.
+
+    As in Kubernetes, the orphan's resourceVersion is no precondition. It is adopted even if its
+    labels have just changed.
+    """
 
     owner: Object
     obj: Object

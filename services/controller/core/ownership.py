@@ -80,8 +80,8 @@ def without_finalizer(obj: Object, finalizer: str) -> Json:
 def adoption_patch(adopt: Adopt) -> Json:
     """Return the strategic merge patch of an adoption. Source: ownerRefControllerPatch.
 
-    It has no resourceVersion, because a new pod is bound and started meanwhile. A ReplicaSet that
-    adopted a surplus pod only after that could delete an older pod in its place.
+    A resourceVersion would conflict with a new pod's binding. By the retry the pod may be Ready,
+    and a ReplicaSet with one pod too many could delete an older pod instead.
     """
     metadata: Json = {
         "uid": adopt.obj.metadata.uid,

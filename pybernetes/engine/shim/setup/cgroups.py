@@ -49,7 +49,10 @@ def _find_below(procs_file: str, pid: int) -> str | None:
 
 
 def _pid_in_container(pid: int) -> str:
-    """Translate a PID of the host. A cgroup lists those of its reader's PID namespace."""
+    """Translate a PID of the host to the container's PID namespace.
+
+    This process is already in that namespace, so a cgroup lists the container's PIDs to it.
+    """
     with open(f"/proc/{pid}/status", "rb") as file:
         for line in file:
             if line.startswith(b"NSpid:"):
