@@ -28,7 +28,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("up --scheduler-config=missing.yaml", "missing.yaml: No such file or directory"),
         ("up --runtime=cri --cri-socket=/no/such.sock", "no container runtime at --cri-socket"),
         (f"up --owner={2**70}", "there is no such process"),
-        ("token", "there is no cluster in"),
+        # Without --data-dir, a second line would name any cluster that another user is running.
+        ("token --data-dir=home", "there is no cluster in"),
     ],
 )
 def test_a_bad_argument_is_reported_and_nothing_is_saved(
