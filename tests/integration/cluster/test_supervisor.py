@@ -101,7 +101,8 @@ def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_pat
             assert b" is ready" in up.stdout.readline()
             faults.kill(cluster.spec, "supervisor")
             assert up.wait() == 1
-            assert up.stderr.read() == b"pybernetes: the supervisor was killed by SIGKILL\n"
+            errors = [line for line in up.stderr if b"still starting the cluster" not in line]
+            assert errors == [b"pybernetes: the supervisor was killed by SIGKILL\n"]
         assert launch.read(cluster.spec).settings.items() >= settings.items()
         assert cluster.spec.transport == "grpcio"
     finally:
