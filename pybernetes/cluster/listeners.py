@@ -2,7 +2,6 @@
 
 import socket
 
-from pybernetes.component.rpc.transports import Pair, chosen_pair
 from pybernetes.linux.sockets import allow_any_address
 
 from .plan import Process
@@ -17,8 +16,6 @@ FLAGS: tuple[str, ...] = ("--listen=", f"{ON_BRIDGE}=", "--grpc-listen=")
 
 A socket that listens but does not accept would delay them by seconds.
 """
-GRPC_ONLY = ("pybernetes-store", "pybernetes-simulated-nodes", "pybernetes-autoscaler")
-"""Programs whose `--listen` serves no HTTP."""
 
 
 class Listeners:
@@ -30,17 +27,14 @@ class Listeners:
     def of(self, process: Process) -> dict[str, socket.socket]:
         """Return a service's sockets by `host:port`, opening any that are missing.
 
-        Excludes the non-loopback addresses of node agents, which create their networks, and
-        grpc.aio's ports, because it cannot adopt sockets. Raises ClusterError if a port is in use.
+        Excludes the non-loopback addresses of node agents, which create their networks.
+        Raises ClusterError if a port is in use.
         """
         sockets = self._open.setdefault(process.name, {})
-        flags = FLAGS
-        if chosen_pair() is Pair.GRPCIO:
-            flags = () if process.program in GRPC_ONLY else FLAGS[:-1]
         for flag in process.flags:
             name, _, address = flag.partition("=")
             is_bindable = address.startswith(f"{LOOPBACK}:") or process.name == "apiserver"
-            if f"{name}=" in flags and is_bindable and address not in sockets:
+            if f"{name}=" in FLAGS and is_bindable and address not in sockets:
                 sockets[address] = _listen(process.name, address, freebind=name == ON_BRIDGE)
         return sockets
 

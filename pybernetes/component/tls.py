@@ -8,7 +8,6 @@ import ssl
 from collections.abc import Callable, Hashable
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
 
 import grpc
 
@@ -29,24 +28,6 @@ def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles 
             "TLS needs a CA, a certificate and a key: set all three flags, or none to disable TLS"
         )
     return None
-
-
-def server_credentials(files: TlsFiles, *, require_client: bool = True) -> grpc.ServerCredentials:
-    """Return gRPC server credentials that verify clients against the cluster's CA."""
-    pair, bundle = key_pair(files.cert, files.key), ca_bundle(files.ca)
-    current_pems = pair.newest(), bundle.newest()
-
-    def configuration() -> grpc.ServerCertificateConfiguration:
-        (cert, key), ca = current_pems
-        return grpc.ssl_server_certificate_configuration([(key, cert)], ca)
-
-    def changed() -> grpc.ServerCertificateConfiguration | None:
-        nonlocal current_pems
-        before, current_pems = current_pems, (pair.newest(), bundle.newest())
-        return None if current_pems == before else configuration()
-
-    fetcher: Any = changed  # the stubs do not know that None means "unchanged"
-    return grpc.dynamic_ssl_server_credentials(configuration(), fetcher, require_client)
 
 
 def channel_credentials(files: TlsFiles) -> grpc.ChannelCredentials:

@@ -1,4 +1,4 @@
-"""A TCP listener whose unfinished TLS handshakes count as anonymous connections.
+"""A listener whose unfinished TLS handshakes count as anonymous connections.
 
 The event loop's own server hides a connection until its handshake is done, so with TLS this module
 accepts connections itself. A connection is closed when the CA of its client's certificate is
@@ -67,16 +67,31 @@ async def listen(
     anonymous: AnonymousConnections,
     handshake_s: float = HANDSHAKE_TIMEOUT_S,
 ) -> Listener:
-    """Bind `host:port`; connections are accepted after `start_serving`. Raises OSError."""
+    """Bind `host:port` or `unix:path`; it accepts after `start_serving`. Raises OSError."""
+    loop = asyncio.get_running_loop()
+    if address.startswith("unix:"):
+        return await loop.create_unix_server(
+            protocol,
+            address.removeprefix("unix:").removeprefix("//"),
+            ssl=tls,
+            backlog=BACKLOG,
+            ssl_handshake_timeout=None if tls is None else handshake_s,
+            start_serving=False,
+        )
     arguments = activation.server_arguments(address)
     if tls is None:
-        loop = asyncio.get_running_loop()
         return await loop.create_server(protocol, **arguments, backlog=BACKLOG, start_serving=False)
     sockets = (
         [arguments["sock"]] if "sock" in arguments else _bind(arguments["host"], arguments["port"])
     )
     distribute = partial(distributor.get(), address)
     return _TlsListener(sockets, protocol, tls, anonymous, handshake_s, distribute)
+
+
+def port_of(listener: Listener) -> int:
+    """Return a listener's port; 0 for a Unix socket."""
+    name = listener.sockets[0].getsockname()
+    return int(name[1]) if isinstance(name, tuple) else 0
 
 
 def _bind(host: str | None, port: int) -> list[socket.socket]:

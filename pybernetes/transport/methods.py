@@ -60,13 +60,13 @@ class Method:
 
 
 class Methods:
-    """The registry of methods, by path."""
+    """The registry of methods, by path. Generated code adds servicers to it as to a server."""
 
     def __init__(self) -> None:
         self._by_path: dict[bytes, Method] = {}
         self._generic: list[Any] = []
 
-    def add_registered(
+    def add_registered_method_handlers(
         self, service: str, handlers: Mapping[str, "grpc.RpcMethodHandler[Any, Any]"]
     ) -> None:
         """Add the methods of a service."""
@@ -74,7 +74,7 @@ class Methods:
             path = f"/{service}/{name}"
             self._by_path[path.encode()] = Method(path, handler)
 
-    def add_generic(self, handlers: Iterable[Any]) -> None:
+    def add_generic_rpc_handlers(self, handlers: Iterable[Any]) -> None:
         """Add generic handlers, which are consulted for unregistered paths."""
         self._generic += handlers
 

@@ -1,17 +1,21 @@
-"""Lets grpc.aio share a port with HTTP/1.1: its connections are relayed to a private socket.
+"""Relays the connections of our listeners, unparsed, to grpc.aio on a private Unix socket.
 
-The front terminates TLS, so a client certificate is optional, which grpc.aio's own TLS cannot
-offer. Each connection reaches the private socket from a random name, by which the server looks up
-the real peer. A process that connects to the private socket itself has no peer.
+grpc.aio cannot take over a socket from the supervisor or from another worker, limit unauthenticated
+connections, close those of a removed CA, or make a client certificate optional. So our listener
+accepts connections and terminates TLS. Each connection reaches the private socket from a random
+name, by which the server looks up the real peer.
 """
 
 import asyncio
+import os
 import secrets
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, cast
 
+from pybernetes.linux import IS_LINUX
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.logs import get_logger
 
 from .anonymous import AnonymousConnections
@@ -29,12 +33,29 @@ def _random_name() -> str:
     return f"pybernetes-grpc-{secrets.token_hex(16)}"
 
 
-class Relay:
-    """The relayed connections of one server, which listens on `address`."""
+def _bind_privately(bind: Callable[[str], object]) -> int:
+    """Have the server bind a Unix socket, and return a descriptor that is the only way to it.
 
-    def __init__(self) -> None:
-        self._name = _random_name()
-        self.address = SCHEME + self._name
+    The file is removed at once, so no other process can connect, and a crash leaves nothing behind.
+    """
+    if not IS_LINUX:
+        raise OSError("serving with grpcio needs Linux")
+    with temporary_directory() as directory:
+        directory_descriptor = os.open(directory, os.O_RDONLY)
+        try:
+            short_path = f"/proc/self/fd/{directory_descriptor}/{_random_name()}"
+            bind(f"unix:{short_path}")
+            return os.open(short_path, os.O_PATH)
+        finally:
+            os.close(directory_descriptor)
+
+
+class Relay:
+    """The relayed connections of one server."""
+
+    def __init__(self, bind: Callable[[str], object]) -> None:
+        """`bind` makes the server listen on a gRPC address. Raises OSError."""
+        self._socket_descriptor: int | None = _bind_privately(bind)
         self.check: Check | None = None
         """Authenticates every call whose client has no certificate."""
         self._connections: dict[str, RelayedConnection] = {}
@@ -42,10 +63,19 @@ class Relay:
         self._is_empty = asyncio.Event()
         self._is_empty.set()
 
-    def peer(self, name: str) -> Peer | None:
-        """Return the client behind a gRPC peer name; None if the connection is not relayed."""
+    async def authenticate(
+        self, name: str, method: str, headers: Callable[[], Sequence[tuple[bytes, bytes]]]
+    ) -> Peer | None:
+        """Return the client behind a call's gRPC peer name; None if the call must be refused."""
         connection = self._connections.get(name)
-        return None if connection is None else connection.peer
+        if connection is None:
+            return None
+        peer = connection.peer
+        if connection.is_trusted:
+            peer.authenticated()
+        elif peer.certificate is None and self.check is not None:
+            return await self.check(peer, method, headers())
+        return peer
 
     async def close(self) -> None:
         """End all connections; called once the server has stopped."""
@@ -57,6 +87,9 @@ class Relay:
                 connection.abort()
         if self._connecting:
             await asyncio.wait(self._connecting)
+        if self._socket_descriptor is not None:
+            os.close(self._socket_descriptor)
+            self._socket_descriptor = None
 
     def opened(self, connection: "RelayedConnection") -> None:
         """Connect a client to the server."""
@@ -78,7 +111,8 @@ class Relay:
             with socket.socket(socket.AF_UNIX) as inner:
                 inner.setblocking(False)
                 inner.bind("\0" + connection.name)
-                inner.connect("\0" + self._name)  # Unix sockets connect at once, or fail
+                # Unix sockets connect at once, or fail.
+                inner.connect(f"/proc/self/fd/{self._socket_descriptor}")
                 connected = socket.socket(fileno=inner.detach())
             await loop.create_unix_connection(partial(_ServerEnd, connection), sock=connected)
         except OSError as error:
@@ -125,9 +159,15 @@ class RelayedConnection(_End):
         self,
         relay: Relay,
         anonymous: AnonymousConnections,
-        release: "Callable[[RelayedConnection], None]",
+        *,
+        release: "Callable[[RelayedConnection], None]" = lambda connection: None,
+        is_trusted: bool = False,
     ) -> None:
-        """`release` notifies the front that it need not wait for this connection."""
+        """`release` notifies the front that it need not wait for this connection.
+
+        `is_trusted` means that TLS has verified the client, or that the listener trusts everyone.
+        """
+        self.is_trusted = is_trusted
         self.name = _random_name()
         self._relay = relay
         self._anonymous = anonymous

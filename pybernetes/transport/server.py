@@ -13,7 +13,7 @@ from .anonymous import AnonymousConnections
 from .context import RESPONSE_HEADERS
 from .http2 import CLOSED_HANDLER, ServerConnection, ServerStream, StreamHandler
 from .limits import Limits
-from .listener import BACKLOG, Listener, listen
+from .listener import Listener, listen, port_of
 from .messages import ACCEPTED_ENCODINGS
 from .methods import Method, Methods
 from .server_call import ServerCall
@@ -24,7 +24,6 @@ log = get_logger("grpc")
 Failure = Callable[[Exception, str], tuple[grpc.StatusCode, str, Iterable[tuple[str, Any]]]]
 """Maps a handler's exception and method to a status, details and trailing metadata."""
 
-TLS_HANDSHAKE_TIMEOUT_S = 10.0
 CLOSE_TIMEOUT_S = 1.0
 """Time to flush a closing connection's last bytes; a frozen peer is then disconnected."""
 
@@ -51,17 +50,19 @@ class Server:
         limits: Limits | None = None,
         receive_max: int = 4 << 20,
         send_max: int = (1 << 31) - 1,
+        methods: Methods | None = None,
     ) -> None:
         """Build a server; `failure` maps handler exceptions to statuses.
 
         `receive_max` and `send_max` limit the bytes of one message; the defaults are gRPC's.
+        `methods` may be shared with another server.
         """
         self.receive_max = receive_max
         self.send_max = send_max
         self.shared = (b"", b"")
         self.failure = failure
         self._limits = limits or Limits()
-        self.methods = Methods()
+        self.methods = methods or Methods()
         self._listeners: list[Listener] = []
         self._anonymous = AnonymousConnections()
         self._connections: set[ServerConnection] = set()
@@ -74,13 +75,13 @@ class Server:
 
     def add_generic_rpc_handlers(self, generic_rpc_handlers: Iterable[Any]) -> None:
         """Add generic handlers, which look up methods by path."""
-        self.methods.add_generic(generic_rpc_handlers)
+        self.methods.add_generic_rpc_handlers(generic_rpc_handlers)
 
     def add_registered_method_handlers(
         self, service_name: str, method_handlers: Mapping[str, "grpc.RpcMethodHandler[Any, Any]"]
     ) -> None:
         """Add the methods of a service."""
-        self.methods.add_registered(service_name, method_handlers)
+        self.methods.add_registered_method_handlers(service_name, method_handlers)
 
     # --- lifecycle ---
 
@@ -89,24 +90,9 @@ class Server:
 
         Raises OSError if the address cannot be bound.
         """
-        loop = asyncio.get_running_loop()
-        timeout_s = None if tls is None else TLS_HANDSHAKE_TIMEOUT_S
-        if address.startswith("unix:"):
-            path = address.removeprefix("unix:")
-            path = path[2:] if path.startswith("//") else path
-            listener = await loop.create_unix_server(
-                self.connection,
-                path,
-                ssl=tls,
-                backlog=BACKLOG,
-                ssl_handshake_timeout=timeout_s,
-                start_serving=False,
-            )
-            self._listeners.append(listener)
-            return 0
-        tcp = await listen(address, self.connection, tls, self._anonymous, TLS_HANDSHAKE_TIMEOUT_S)
-        self._listeners.append(tcp)
-        return int(tcp.sockets[0].getsockname()[1])
+        listener = await listen(address, self.connection, tls, self._anonymous)
+        self._listeners.append(listener)
+        return port_of(listener)
 
     async def start(self) -> None:
         """Accept connections."""

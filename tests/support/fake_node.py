@@ -8,8 +8,8 @@ import grpc
 from grpc_health.v1 import health_pb2_grpc
 
 from pybernetes.component.rpc.health import Health
-from pybernetes.component.tls import server_credentials
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
+from tests.support.grpc_pairs import server_credentials
 
 from .apiserver_process import ApiServerProcess
 

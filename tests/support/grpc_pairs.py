@@ -13,7 +13,6 @@ from pybernetes.component.tls import (
     channel_credentials,
     rpc_client_ssl_context,
     rpc_server_ssl_context,
-    server_credentials,
 )
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
@@ -179,3 +178,9 @@ class Pairing:
     def free_address(self) -> str:
         """Return an address with no listener."""
         return f"127.0.0.1:{free_port()}"
+
+
+def server_credentials(files: TlsFiles) -> grpc.ServerCredentials:
+    """Return credentials for a plain grpcio server that requires a client certificate."""
+    key_pair = (files.key.read_bytes(), files.cert.read_bytes())
+    return grpc.ssl_server_credentials([key_pair], files.ca.read_bytes(), require_client_auth=True)

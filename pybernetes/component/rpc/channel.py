@@ -14,12 +14,9 @@ from pybernetes.transport.limits import CLIENT_LIMITS, FAILOVER_LIMITS, Limits
 from pybernetes.transport.targets import Targets, is_list
 
 from ..tls import TlsFiles, key_pair, rpc_client_ssl_context
+from .grpcio_options import channel_options
 from .server import MESSAGE_BYTES_MAX
-from .transports import Pair, chosen_pair
-
-RECONNECT_MIN_MS = 100
-RECONNECT_MAX_MS = 1_000
-"""Clients must reconnect to a restarted service within a second."""
+from .transports import Pair, pair_for
 
 
 def dial(
@@ -46,9 +43,10 @@ def dial(
     KMS plugins listen, are never pinged.
     """
     limits = limits or (FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS)
-    if not keepalive or target.startswith("unix:"):
+    is_third_party = not keepalive or target.startswith("unix:")
+    if is_third_party:
         limits = replace(limits, keepalive_s=None)
-    if (pair or chosen_pair()) is Pair.GRPCIO:
+    if (pair or pair_for(is_third_party=is_third_party)) is Pair.GRPCIO:
         return _dial_grpcio(target, tls, server_name, limits)
     from pybernetes.transport.channel import Channel
 
@@ -101,24 +99,7 @@ def _dial_grpcio(
             Targets(target), lambda address: _dial_grpcio(address, tls, server_name, limits)
         )
         return cast("grpc.aio.Channel", failover)
-    options: list[tuple[str, str | int]] = [
-        ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
-        ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
-        ("grpc.initial_reconnect_backoff_ms", RECONNECT_MIN_MS),
-        # Despite its name, this is how long a connection attempt may take.
-        ("grpc.min_reconnect_backoff_ms", round(limits.connect_timeout_s * 1_000)),
-        ("grpc.max_reconnect_backoff_ms", RECONNECT_MAX_MS),
-        ("grpc.enable_http_proxy", 0),
-        ("grpc.use_local_subchannel_pool", 1),
-    ]
-    if limits.keepalive_s is not None:
-        options += [
-            ("grpc.keepalive_time_ms", round(limits.keepalive_s * 1_000)),
-            ("grpc.keepalive_timeout_ms", round(limits.keepalive_timeout_s * 1_000)),
-            ("grpc.http2.ping_timeout_ms", round(limits.keepalive_timeout_s * 1_000)),
-            ("grpc.keepalive_permit_without_calls", 1),
-            ("grpc.http2.max_pings_without_data", 0),
-        ]
+    options = channel_options(limits, message_max=MESSAGE_BYTES_MAX)
     if server_name is not None:
         options.append(("grpc.ssl_target_name_override", server_name))
     if tls is None:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Self
 
 import grpc
@@ -47,9 +47,13 @@ class RenewingChannel:
             await asyncio.wait(self._closing)
 
     def _method(self, kind: str, *method: Any, **codecs: Any) -> Callable[..., Any]:
+        @lru_cache(maxsize=1)
+        def method_on(channel: grpc.aio.Channel) -> Any:
+            return getattr(channel, kind)(*method, **codecs)
+
         def call(*arguments: Any, **options: Any) -> Any:
             channel = self._channel()
-            started_call = getattr(channel, kind)(*method, **codecs)(*arguments, **options)
+            started_call = method_on(channel)(*arguments, **options)
             self._calls[channel] += 1
             started_call.add_done_callback(lambda _: self._finished(channel))
             return started_call

@@ -1,171 +1,131 @@
-"""A grpc.aio server that matches the built-in one in errors and relayed client identity."""
+"""A grpc.aio server with the built-in server's errors, client identities, limits and counters.
+
+grpc.aio listens only on the relay's private socket; see `transport/relay.py` for the reasons.
+"""
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable
 from contextlib import aclosing
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from pybernetes.formats.certificates import certificates_in
-from pybernetes.transport.ca_bundles import ca_bundle
+from pybernetes.transport.anonymous import AnonymousConnections
+from pybernetes.transport.limits import Limits
+from pybernetes.transport.listener import Listener, listen, port_of
 from pybernetes.transport.metadata import to_headers
+from pybernetes.transport.methods import Method, Methods
 from pybernetes.transport.peer import AuthContext, Peer, auth_context, peer_name
-from pybernetes.transport.relay import Relay
-from pybernetes.transport.revocations import Revocations
-from pybernetes.transport.status import NO_CREDENTIALS
+from pybernetes.transport.relay import Relay, RelayedConnection
+from pybernetes.transport.status import CODES, NO_CREDENTIALS
 
-from ..tls import TlsFiles, key_pair
+from .grpcio_options import server_options
 
 if TYPE_CHECKING:
     from pybernetes.transport.server import Failure
 
-OPTIONS = (
-    ("grpc.so_reuseport", 0),
-    ("grpc.server_handshake_timeout_ms", 10_000),
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.keepalive_permit_without_calls", 1),
-    ("grpc.http2.min_ping_interval_without_data_ms", 1_000),
-    ("grpc.http2.max_ping_strikes", 0),
-)
-
-REVOKED = "the CA of the client certificate was removed"
-
-Continuation = Callable[
-    [grpc.HandlerCallDetails], "Awaitable[grpc.RpcMethodHandler[Any, Any] | None]"
-]
+_HANDLER_FACTORIES: dict[tuple[bool, bool], Any] = {
+    (False, False): grpc.unary_unary_rpc_method_handler,
+    (True, False): grpc.stream_unary_rpc_method_handler,
+    (False, True): grpc.unary_stream_rpc_method_handler,
+    (True, True): grpc.stream_stream_rpc_method_handler,
+}
+"""By whether a method streams its requests, and its responses."""
 
 
-class GrpcioServer(grpc.aio.ServerInterceptor):
-    """Holds the server, and intercepts its calls."""
+class GrpcioServer(grpc.GenericRpcHandler):
+    """Serves a registry of methods with grpc.aio."""
 
-    def __init__(self, failure: "Failure", receive_max: int, send_max: int) -> None:
-        """`failure` maps a handler's exception to a gRPC status."""
+    def __init__(
+        self, methods: Methods, failure: "Failure", receive_max: int, send_max: int
+    ) -> None:
+        """`failure` maps a handler's exception to a gRPC status. Raises OSError."""
+        self._methods = methods
         self._failure = failure
-        self._relay: Relay | None = None
-        self._revocations: Revocations | None = None
-        self._streams: dict[asyncio.Timeout, Any] = {}
-        """The contexts of open streams, keyed by the timeout that cancels them."""
-        options = (
-            *OPTIONS,
-            ("grpc.max_receive_message_length", receive_max),
-            ("grpc.max_send_message_length", send_max),
-        )
-        self.server = grpc.aio.server(interceptors=[self], options=options)
+        self._handlers: dict[Method, Any] = {}
+        self._listeners: list[Listener] = []
+        options = server_options(Limits(), receive_max=receive_max, send_max=send_max)
+        self._server = grpc.aio.server(handlers=[self], options=options)
+        self.relay = Relay(self._server.add_insecure_port)
 
-    def relay(self) -> Relay:
-        """Return the relay for connections from a TLS front end; call before the server starts."""
-        if self._relay is None:
-            self._relay = Relay()
-            self.server.add_insecure_port(self._relay.address)
-        return self._relay
+    async def listen(self, address: str, tls: ssl.SSLContext | None) -> int:
+        """Bind `host:port` or `unix:path`; return the port. Raises OSError."""
+        anonymous = AnonymousConnections()
+        protocol = partial(RelayedConnection, self.relay, anonymous, is_trusted=True)
+        listener = await listen(address, protocol, tls, anonymous)
+        self._listeners.append(listener)
+        return port_of(listener)
 
-    def follow_ca(self, tls: TlsFiles) -> None:
-        """End the calls of clients whose CA is removed: grpc.aio cannot close a connection."""
-        own_key_pair = key_pair(tls.cert, tls.key)
-        self._revocations = Revocations(ca_bundle(tls.ca), own_key_pair, self._end_revoked_streams)
+    async def start(self) -> None:
+        """Accept connections."""
+        await self._server.start()
+        for listener in self._listeners:
+            await listener.start_serving()
 
     async def stop(self, grace: float) -> None:
         """Reject new calls, let those in flight finish for `grace` seconds, then cancel them."""
-        if self._revocations is not None:
-            self._revocations.close()
-        await self.server.stop(grace)
-        if self._relay is not None:
-            await self._relay.close()
+        for listener in self._listeners:
+            listener.close()
+        await self._server.stop(grace)
+        await self.relay.close()
+        for listener in self._listeners:
+            await listener.wait_closed()
 
-    async def intercept_service(
-        self, continuation: Continuation, handler_call_details: grpc.HandlerCallDetails
-    ) -> Any:
-        """Wrap the method's handler with client identification and error mapping."""
-        handler = await continuation(handler_call_details)
-        if handler is None:
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> Any:
+        """Return grpc.aio's handler for a call; None if there is no such method."""
+        method = self._methods.find(handler_call_details.method.encode())
+        if method is None:
             return None
-        method = str(handler_call_details.method)
-        wrapped: Any
-        if handler.unary_unary:
-            wrapped = grpc.unary_unary_rpc_method_handler
-            behaviour = self._guard_unary(method, handler.unary_unary)
-        elif handler.stream_unary:
-            wrapped = grpc.stream_unary_rpc_method_handler
-            behaviour = self._guard_unary(method, handler.stream_unary)
-        elif handler.unary_stream:
-            wrapped = grpc.unary_stream_rpc_method_handler
-            behaviour = self._guard_stream(method, handler.unary_stream)
-        else:
-            wrapped = grpc.stream_stream_rpc_method_handler
-            behaviour = self._guard_stream(method, handler.stream_stream)
-        return wrapped(behaviour, handler.request_deserializer, handler.response_serializer)
+        if method not in self._handlers:
+            factory = _HANDLER_FACTORIES[method.streams_requests, method.streams_responses]
+            serve = partial(self._serve, method)
+            self._handlers[method] = factory(serve, method.parse, method.format)
+        return self._handlers[method]
 
-    def _guard_unary(self, method: str, behaviour: Any) -> Any:
-        async def guarded(request: Any, context: Any) -> Any:
-            try:
-                return await behaviour(request, await self._identified(context, method))
-            except (grpc.RpcError, grpc.aio.AbortError):
-                raise
-            except Exception as error:
-                await context.abort(*self._failure(error, method))
-
-        return guarded
-
-    def _guard_stream(self, method: str, behaviour: Any) -> Any:
-        async def guarded(request: Any, context: Any) -> None:
-            revocation = asyncio.timeout(None)
-            try:
-                async with revocation:
-                    self._streams[revocation] = context
-                    responses = behaviour(request, await self._identified(context, method))
-                    if hasattr(responses, "__aiter__"):
-                        async with aclosing(responses):  # in this task, also if it is cancelled
-                            async for response in responses:
-                                await context.write(response)
-                    else:
-                        await responses
-            except (grpc.RpcError, grpc.aio.AbortError):
-                raise
-            except Exception as error:
-                self._streams.pop(revocation, None)  # it cannot be rescheduled any more
-                if revocation.expired():  # like a closed connection: the client may reconnect
-                    await context.abort(grpc.StatusCode.UNAVAILABLE, REVOKED)
-                await context.abort(*self._failure(error, method))
-            finally:
-                self._streams.pop(revocation, None)
-
-        return guarded
-
-    def _end_revoked_streams(self) -> None:
-        for revocation, context in list(self._streams.items()):
-            if self._is_revoked(context):
-                del self._streams[revocation]
-                revocation.reschedule(asyncio.get_running_loop().time())
-
-    def _is_revoked(self, context: Any) -> bool:
-        if self._revocations is None or not self._revocations.any:
-            return False
-        auth = context.auth_context()
-        pem = b"".join([*auth.get("x509_pem_cert", ()), *auth.get("x509_pem_cert_chain", ())])
-        chain = [ssl.PEM_cert_to_DER_cert(each.decode()) for each in certificates_in(pem)]
-        return bool(chain) and self._revocations.refuses(list(dict.fromkeys(chain)))
-
-    async def _identified(self, context: Any, method: str) -> Any:
-        """Return a context with the real client's identity; abort unauthenticated calls."""
-        if self._relay is None or (name := context.peer()).startswith(("ipv4:", "ipv6:")):
-            if self._is_revoked(context):
-                return await context.abort(grpc.StatusCode.UNAUTHENTICATED, REVOKED)
-            return context  # a direct connection, not a relayed one
-        peer = self._relay.peer(name)
-        if peer is None:
-            return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CREDENTIALS)
-        if peer.certificate is None and (check := self._relay.check) is not None:
-            peer = await check(peer, method, to_headers(context.invocation_metadata()))
+    async def _serve(self, method: Method, request: Any, context: Any) -> Any:
+        """Run and count one call."""
+        method.started += 1
+        is_cancelled = False
+        try:
+            peer = await self.relay.authenticate(
+                context.peer(), method.name, lambda: to_headers(context.invocation_metadata())
+            )
             if peer is None:
                 return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CREDENTIALS)
-        return _RelayedContext(context, peer)
+            return await _respond(method, request, _RelayedContext(context, peer))
+        except asyncio.CancelledError:
+            is_cancelled = True
+            raise
+        except grpc.aio.AbortError:
+            raise
+        except grpc.aio.InternalError:  # a write to a client that has just left
+            is_cancelled = True
+        except Exception as error:
+            await context.abort(*self._failure(error, method.name))
+        finally:
+            method.ended(grpc.StatusCode.CANCELLED if is_cancelled else _status_of(context))
+
+
+async def _respond(method: Method, request: Any, context: Any) -> Any:
+    """Run a method; return its only response, or None once it has written a stream of them."""
+    responses = method.behaviour(request, context)
+    if not hasattr(responses, "__aiter__"):
+        return await responses
+    async with aclosing(responses):  # in this task, also if it is cancelled
+        async for response in responses:
+            await context.write(response)
+    return None
+
+
+def _status_of(context: Any) -> grpc.StatusCode | None:
+    """Return a call's status. After `abort`, grpc.aio reports it as a number."""
+    code = context.code()
+    return CODES[code] if isinstance(code, int) else code
 
 
 class _RelayedContext:
-    """The context of a call whose TLS was terminated by the front end."""
+    """A call's context, with the client that is behind the relay."""
 
     def __init__(self, context: Any, peer: Peer) -> None:
         self._context = context

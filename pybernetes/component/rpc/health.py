@@ -18,7 +18,7 @@ class Health(health_pb2_grpc.HealthServicer):
     def __init__(self) -> None:
         self._status: dict[str, int] = {"": health_pb2.HealthCheckResponse.NOT_SERVING}
         self._changed = asyncio.Event()
-        self._ending = False
+        self.is_draining = False
 
     @property
     def is_serving(self) -> bool:
@@ -27,7 +27,7 @@ class Health(health_pb2_grpc.HealthServicer):
 
     def end(self) -> None:
         """Mark every service NOT_SERVING and end all watches, so that none delays a drain."""
-        self._ending = True
+        self.is_draining = True
         self.set(serving=False, services=tuple(self._status))
 
     def set(self, *, serving: bool, services: tuple[str, ...] = ("",)) -> None:
@@ -65,6 +65,6 @@ class Health(health_pb2_grpc.HealthServicer):
             if status != last:
                 last = status
                 yield health_pb2.HealthCheckResponse(status=status)
-            if self._ending:
+            if self.is_draining:
                 return
             await changed.wait()

@@ -1,4 +1,8 @@
-"""The gRPC server of every service: health, reflection, identity and errors."""
+"""The gRPC server of every service: health, reflection, identity and errors.
+
+A port that serves only gRPC uses the process's transport. A port that also serves HTTP uses our own
+HTTP/2, since grpc.aio cannot share a connection with REST. See ADR 47.
+"""
 
 import socket
 import ssl
@@ -13,14 +17,15 @@ from pybernetes.formats.x509 import names_of
 from pybernetes.linux import activation
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Internal
+from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
-from pybernetes.transport.methods import Method
+from pybernetes.transport.methods import Method, Methods
 
-from ..tls import TlsFiles, rpc_server_ssl_context, server_credentials
+from ..tls import TlsFiles, rpc_server_ssl_context
 from .health import Health
 from .reflection import Files, Reflection
-from .transports import Pair, chosen_pair
+from .transports import Pair, has_ngh2, pair_for
 
 if TYPE_CHECKING:
     from pybernetes.transport.http.front import GrpcAccept
@@ -75,24 +80,39 @@ class RpcServer:
         reflected_files: Files = tuple,
     ) -> None:
         """`on_error` replaces `failure`; `reflected_files` describes services without a module."""
-        on_error = on_error or failure
+        self._on_error = on_error or failure
         self._reflected_files = reflected_files
         self.listen = listen
         self.health = Health()
         self._tls = tls
+        self._pair = pair or pair_for(is_third_party=listen.startswith("unix:"))
+        self._receive_max = receive_max
+        self._send_max = send_max
         self._services: list[str] = []
-        self._h2: Server | None = None
-        self._grpcio: GrpcioServer | None = None
-        if (pair or chosen_pair()) is Pair.H2:
-            from pybernetes.transport import server
+        self._methods = Methods()
+        self.server = cast("grpc.aio.Server", self._methods)
+        self._servers_in_use: list[Server | GrpcioServer] = []
 
-            self._h2 = server.Server(failure=on_error, receive_max=receive_max, send_max=send_max)
-            self.server = cast("grpc.aio.Server", self._h2)
-        else:
-            from . import grpcio_server
+    @cached_property
+    def _h2(self) -> "Server":
+        from pybernetes.transport.server import Server
 
-            self._grpcio = grpcio_server.GrpcioServer(on_error, receive_max, send_max)
-            self.server = self._grpcio.server
+        server = Server(
+            methods=self._methods,
+            failure=self._on_error,
+            receive_max=self._receive_max,
+            send_max=self._send_max,
+        )
+        self._servers_in_use.append(server)
+        return server
+
+    @cached_property
+    def _grpcio(self) -> "GrpcioServer":
+        from .grpcio_server import GrpcioServer
+
+        server = GrpcioServer(self._methods, self._on_error, self._receive_max, self._send_max)
+        self._servers_in_use.append(server)
+        return server
 
     def add(self, service_full_name: str) -> None:
         """Register a service name for reflection and health checks."""
@@ -101,13 +121,11 @@ class RpcServer:
     @property
     def accept(self) -> "GrpcAccept":
         """The callback through which a front end hands over connections; read it before `start`."""
-        if self._grpcio is not None:
-            return self._grpcio.relay()
-        return cast("Server", self._h2).accept
+        return self._h2.accept if has_ngh2() else self._grpcio.relay
 
     def methods(self) -> Iterable[Method]:
-        """Return the call statistics of each method; empty with grpc.aio, which keeps none."""
-        return self._h2.methods if self._h2 is not None else ()
+        """Return the methods, with their call statistics."""
+        return self._methods
 
     async def start(self, *, is_serving: bool = True, binds: bool = True) -> int:
         """Bind and serve; return the port. Raises OSError if the address cannot be bound.
@@ -121,25 +139,17 @@ class RpcServer:
         names = (*self._services, health_pb2.DESCRIPTOR.services_by_name["Health"].full_name)
         Reflection(names, self._reflected_files).add_to(self.server)
         port = await self._bind() if binds else 0
-        await self.server.start()
+        for server in self._servers_in_use:
+            await server.start()
         self.set_serving(is_serving)
         if binds:
             log.info("serving gRPC", listen=self.listen, port=port, tls=self._tls is not None)
         return port
 
     async def _bind(self) -> int:
-        if self._h2 is not None:
-            tls = self._tls
-            context = None if tls is None else rpc_server_ssl_context(tls)
-            return await self._h2.listen(self.listen, context)
-        try:
-            if self._tls is None:
-                return self.server.add_insecure_port(self.listen)
-            port = self.server.add_secure_port(self.listen, server_credentials(self._tls))
-        except RuntimeError as error:
-            raise OSError(f"cannot listen on {self.listen}: {error}") from error
-        cast("GrpcioServer", self._grpcio).follow_ca(self._tls)
-        return port
+        server = self._h2 if self._pair is Pair.H2 else self._grpcio
+        context = None if self._tls is None else rpc_server_ssl_context(self._tls)
+        return await server.listen(self.listen, context)
 
     def set_serving(self, is_serving: bool) -> None:
         """Set the health status of the process and all its services."""
@@ -150,11 +160,12 @@ class RpcServer:
         them.
         """
         self.health.end()
-        await (self._grpcio or self.server).stop(grace_s)
+        for server in self._servers_in_use:
+            await server.stop(grace_s)
 
 
 def _check_bindable(listen: str) -> None:
-    """Raise a clear OSError if `listen` cannot be bound; gRPC's own error is vague."""
+    """Raise a clear OSError if `listen` cannot be bound, with the address in its message."""
     if listen.startswith("unix:"):
         return
     host, _, port = listen.rpartition(":")

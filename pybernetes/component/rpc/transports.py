@@ -23,3 +23,17 @@ def chosen_pair() -> Pair:
     except ValueError:
         supported = ", ".join(Pair)
         raise ValueError(f"{VARIABLE}={text}: supported values: {supported}") from None
+
+
+def has_ngh2() -> bool:
+    """Tmp."""
+    return True
+
+
+def pair_for(*, is_third_party: bool) -> Pair:
+    """Return the implementation for a peer.
+
+    The choice is about calls between our own services. Plugins, runtimes and probed containers get
+    the same requests, and cause the same error messages, in every cluster.
+    """
+    return Pair.H2 if is_third_party and has_ngh2() else chosen_pair()

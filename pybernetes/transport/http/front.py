@@ -3,9 +3,9 @@
 With TLS the client chooses by ALPN. Without TLS the protocol is sniffed: HTTP/2 begins with a
 preface that no HTTP/1.1 request can begin with.
 
-With grpc.aio, HTTP/2 is for gRPC only and is relayed. ALPN then prefers HTTP/1.1: gRPC clients
-offer only HTTP/2, and other clients offer both. Our own HTTP/2 is imported only where it is used,
-so that this mode runs without ngh2.
+Without ngh2, HTTP/2 is for gRPC only and is relayed to grpc.aio. ALPN then prefers HTTP/1.1: gRPC
+clients offer only HTTP/2, and other clients offer both. For that mode, our own HTTP/2 is imported
+only where it is used.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from pybernetes.tasks import until_tick_s
 
 from ..anonymous import AnonymousConnections
 from ..limits import Limits
-from ..listener import Listener
+from ..listener import Listener, port_of
 from ..listener import listen as listen_on
 from ..peer import Check, peer_of
 from ..relay import Relay, RelayedConnection
@@ -127,7 +127,7 @@ class Front:
             await self._server.start_serving()
         except OSError as error:
             raise OSError(f"cannot listen on {listen}: {error.strerror or error}") from error
-        self.port = self._server.sockets[0].getsockname()[1]
+        self.port = port_of(self._server)
         self._sweeper = self._tasks.create_task(self._sweep(), name="http-sweep")
         return self.port
 
@@ -205,7 +205,7 @@ class Front:
         if not is_http2:
             connection = Http1Connection(self, peer_of(transport))
         elif isinstance(self._grpc, Relay):
-            connection = RelayedConnection(self._grpc, self.anonymous, self.gone)
+            connection = RelayedConnection(self._grpc, self.anonymous, release=self.gone)
         else:
             connection = self._http2_connection(self._grpc)
         return connection if self.admit(connection) else None

@@ -3,12 +3,11 @@
 Authentication, audit, impersonation, API Priority and Fairness, authorization, and warnings.
 """
 
-import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
 from pybernetes.component.ids import Ids
 from pybernetes.component.rpc.server import Context
@@ -210,11 +209,7 @@ class Gate:
 def _credentials(context: Context) -> tuple[Peer, Headers]:
     """Return a call's connection and metadata as the REST authenticators expect them."""
     raw = getattr(context, "raw_headers", None) or to_headers(context.invocation_metadata())
-    peer: Peer | None = getattr(context, "tls_peer", None)
-    if peer is None:  # a port that grpc.aio serves directly
-        pem = next(iter(context.auth_context().get("x509_pem_cert", ())), None)
-        certificate = ssl.PEM_cert_to_DER_cert(pem.decode()) if pem else None
-        peer = Peer(context.peer().partition(":")[2], certificate)
+    peer: Peer = cast("Any", context).tls_peer  # both transports add it
     return peer, Headers(raw)
 
 

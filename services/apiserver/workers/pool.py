@@ -15,7 +15,6 @@ from typing import TextIO
 
 from pybernetes import own_process
 from pybernetes.component import code_version, crashes
-from pybernetes.component.rpc.transports import Pair, chosen_pair
 from pybernetes.component.supervision import CHECK_INTERVAL_S, Supervised
 from pybernetes.linux import activation
 from pybernetes.linux.pids import thread_states
@@ -97,7 +96,7 @@ class FirstWorker(CoordinatedWorker):
 
     def __init__(self, config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> None:
         super().__init__(caches, 1, self._gather_answers)
-        if chosen_pair() is Pair.GRPCIO or config.grpc_listen.startswith("unix:"):
+        if config.grpc_listen.startswith("unix:"):
             config = replace(config, grpc_listen=config.listen)  # only this worker serves that one
         self._config = config
         self._load = _Load()

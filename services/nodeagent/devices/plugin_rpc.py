@@ -131,7 +131,7 @@ class Registration(pb_grpc.RegistrationServicer):
     async def serve(self, listener: socket.socket, first: socket.socket | None) -> None:
         """Serve until cancelled; `first` is an already accepted connection.
 
-        grpcio cannot take over a socket, so connections are relayed to the server's own.
+        An RpcServer binds a socket of its own, to which connections are relayed.
         """
         path = f"{self._folder}/{INNER_SOCKET}"
         server = RpcServer(f"unix:{path}", None)

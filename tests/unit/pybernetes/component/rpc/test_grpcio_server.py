@@ -10,30 +10,30 @@ import pytest
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.rpc.server import RpcServer, peer_identity
-from pybernetes.component.rpc.transports import Pair
+from pybernetes.component.rpc.grpcio_server import GrpcioServer
+from pybernetes.component.rpc.server import MESSAGE_BYTES_MAX, failure, peer_identity
 from pybernetes.component.tls import TlsFiles, channel_credentials, lenient_ssl_context
 from pybernetes.transport.http.front import Front, require_client_certificate
+from pybernetes.transport.methods import Methods
 
 OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
 
 
 class Shared:
-    """A port that grpc.aio shares with HTTP."""
+    """A port that grpc.aio shares with HTTP, as it does without ngh2."""
 
     def __init__(self, directory: Path, tasks: asyncio.TaskGroup, needs_certificate: bool) -> None:
         ca = make_ca(directory)
         self.files = issue(ca, "dev", ("devs",), ("127.0.0.1",), directory)
-        self.rpc = RpcServer("127.0.0.1:0", self.files, pair=Pair.GRPCIO)
+        self.methods = Methods()
+        self.rpc = GrpcioServer(self.methods, failure, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX)
         self.entered, self.released = asyncio.Event(), asyncio.Event()
         methods = {"Who": self.identify, "Echo": self.echo}
         handlers = {k: grpc.unary_unary_rpc_method_handler(v) for k, v in methods.items()}
-        self.rpc.server.add_generic_rpc_handlers(
+        self.methods.add_generic_rpc_handlers(
             [grpc.method_handlers_generic_handler("Test", handlers)]
         )
-        accept = (
-            require_client_certificate(self.rpc.accept) if needs_certificate else self.rpc.accept
-        )
+        accept = require_client_certificate(self.rpc.relay) if needs_certificate else self.rpc.relay
         context = lenient_ssl_context(self.files)
         self.front = Front(self.page, tasks, SystemClock(), context=context, grpc=accept)
 
@@ -61,12 +61,12 @@ async def shared(directory: Path, *, needs_certificate: bool = False) -> AsyncIt
     async with asyncio.TaskGroup() as tasks:
         server = Shared(directory, tasks, needs_certificate)
         await server.front.start("127.0.0.1:0")
-        await server.rpc.start(binds=False)
+        await server.rpc.start()
         try:
             yield server
         finally:
             await server.front.drain(0)
-            await server.rpc.drain(0)
+            await server.rpc.stop(0)
 
 
 async def identify(channel: grpc.aio.Channel) -> str:
@@ -94,10 +94,12 @@ async def test_handlers_get_the_client_identity_and_address(
         )
 
 
-async def test_call_that_bypasses_the_frontend_is_rejected(tmp_path: Path) -> None:
+async def test_private_socket_cannot_be_reached_by_a_name(tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / "tmp").mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "tmp"))
     async with shared(tmp_path) as port:
-        channel = grpc.aio.insecure_channel(port.rpc.accept.address, OPTIONS)
-        assert await identify(channel) == "UNAUTHENTICATED"
+        assert list((tmp_path / "tmp").iterdir()) == []
+        assert await identify(port.dial(None)) == "nobody at ipv4:127.0.0.1"
 
 
 async def test_call_in_flight_finishes_during_drain(tmp_path: Path) -> None:
@@ -107,6 +109,6 @@ async def test_call_in_flight_finishes_during_drain(tmp_path: Path) -> None:
         await port.entered.wait()
         await port.front.drain(600)  # does not wait for relayed connections
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(port.rpc.drain(600))
+            tasks.create_task(port.rpc.stop(600))
             asyncio.get_running_loop().call_soon(port.released.set)
             assert await call == message
