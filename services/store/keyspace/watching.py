@@ -1,7 +1,8 @@
 """Delivers writes to watch streams; each event is encoded once and shared by its watchers.
 
-Each stream has a bounded outbox. When it is full, a watcher becomes unsynced instead of queuing
-events, and catches up from the history when there is room again.
+Each stream has a bounded outbox, whose events leave in as few responses as possible. When it is
+full, a watcher becomes unsynced instead of queuing events, and catches up from the history when
+there is room again.
 """
 
 import asyncio
@@ -9,6 +10,7 @@ import sys
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
+from typing import NamedTuple
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
@@ -34,13 +36,21 @@ PROGRESS_ID = -1
 """As in etcd, the watch ID of a progress response for the whole stream."""
 
 
+class _Queued(NamedTuple):
+    """An encoded response in an outbox."""
+
+    message: bytes
+    events_of: Watcher | None
+    """The watcher, if the response has only whole revisions of its events."""
+
+
 class Stream:
     """One client's watch stream: its watchers and its outbox."""
 
     def __init__(self, hub: "Hub", send_now: SendNow) -> None:
         self._hub = hub
         self._send_now = send_now
-        self._outbox: deque[bytes] = deque()
+        self._outbox: deque[_Queued] = deque()
         self._bytes = 0
         self._wake = asyncio.Event()
         self._next_id = 0
@@ -63,9 +73,7 @@ class Stream:
         """Return the next response, encoded."""
         while True:
             if self._outbox:
-                message = self._outbox.popleft()
-                self._bytes -= len(message)
-                return message
+                return self._take_merged()
             if self._lagging:
                 self._catch_up(next(iter(self._lagging)))
                 await asyncio.sleep(0)
@@ -138,13 +146,13 @@ class Stream:
             self._sent_to.add(watcher.id)
             message = shared.message(watcher.id)
             if not self._send_now(message):
-                self._enqueue(message)
+                self._enqueue(message, watcher)
         elif self._bytes > OUTBOX_BYTES_MAX:
             watcher.next_revision = max(watcher.next_revision, records[0].mod_revision)
             self._mark_unsynced(watcher)
         elif can_share:
             self._sent_to.add(watcher.id)
-            self._enqueue(shared.message(watcher.id))
+            self._enqueue(shared.message(watcher.id), watcher)
         else:
             self._put_events(watcher, [record for record in records if watcher.wants(record)])
 
@@ -212,24 +220,43 @@ class Stream:
         parts = [wire.events(records, previous)]
         if watcher.may_fragment and len(parts[0]) > FRAGMENT_BYTES:
             parts = _fragments(records, previous)
+        events_of = watcher if len(parts) == 1 else None
         for at, part in enumerate(parts):
             is_fragment = at < len(parts) - 1
-            self._put(self._response(watcher.id, fragment=is_fragment) + part)
+            self._put(self._response(watcher.id, fragment=is_fragment) + part, events_of)
 
     def _response(self, id: int, **fields: object) -> bytes:
         header = self._hub.store.header_field(self._hub.notified_revision)
         response = pb.WatchResponse(watch_id=id, **fields)  # type: ignore[arg-type]
         return header + response.SerializeToString()
 
-    def _put(self, message: bytes) -> None:
+    def _put(self, message: bytes, events_of: Watcher | None = None) -> None:
         if self._outbox or not self._send_now(message):
-            self._enqueue(message)
+            self._enqueue(message, events_of)
 
-    def _enqueue(self, message: bytes) -> None:
+    def _enqueue(self, message: bytes, events_of: Watcher | None) -> None:
         """Queue a message for the stream's own task to send."""
-        self._outbox.append(message)
+        self._outbox.append(_Queued(message, events_of))
         self._bytes += len(message)
         self._wake.set()
+
+    def _take_merged(self) -> bytes:
+        """Return the first queued response, with the same watcher's events that follow it.
+
+        Concatenated protobuf messages parse as one, with all the events and the last header.
+        """
+        first = self._outbox.popleft()
+        messages = [first.message]
+        size = len(first.message)
+        while self._outbox and first.events_of is not None:
+            message, events_of = self._outbox[0]
+            if events_of is not first.events_of or size + len(message) > FRAGMENT_BYTES:
+                break
+            self._outbox.popleft()
+            messages.append(message)
+            size += len(message)
+        self._bytes -= size
+        return b"".join(messages)
 
 
 class SharedEvents:
