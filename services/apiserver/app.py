@@ -227,6 +227,7 @@ def _storage(
     layout = paths.Layout(served.stored)
     vault = optional.vault(config, layout, clock, ids, tasks)
     etcd = Etcd(config.etcd_servers, tls, timings=Timings(layout.owner), vault=vault)
+    tasks.create_task(etcd.run_batches(), name="store-batches")
     return etcd, Caches(etcd, layout, partial(_fields_of, served))
 
 
@@ -235,7 +236,7 @@ async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
     await caches.reload()
     for run in (
         caches.follow,
-        caches.fetch_revisions,
+        caches.barrier.fetch_revisions,
         caches.poll_progress,
         caches.retry_decryption,
     ):

@@ -10,13 +10,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from pybernetes.component.metrics import exposition, labelled
 from pybernetes.formats.healthz import format_check, format_checks
 from pybernetes.logs import get_logger
-from pybernetes.machinery.errors import ApiError, Timeout
+from pybernetes.machinery.errors import ApiError
 
 from ..storage.cache import Caches
 from ..wire.messages import TEXT_TYPE, Request, Response
 
 CHECK_S = 2.0
-"""The store is unhealthy if it does not respond within this time."""
+"""The time for the store to respond, and then for the caches to reach its revision."""
 
 _HEADERS = (("Cache-Control", "no-cache, private"), ("X-Content-Type-Options", "nosniff"))
 _STORE_CHECKS = ("etcd", "etcd-readiness")
@@ -47,16 +47,21 @@ log = get_logger("health")
 class Health:
     """Runs the health checks and formats their results."""
 
-    def __init__(self, fresh: Callable[[], Awaitable[object]]) -> None:
-        """`fresh` returns once the caches have caught up with the store."""
-        self._fresh = fresh
+    def __init__(
+        self,
+        store_revision: Callable[[], Awaitable[int]],
+        wait_for_cache: Callable[[int, float], Awaitable[bool]],
+    ) -> None:
+        """`wait_for_cache` returns whether the caches reach a revision within a timeout."""
+        self._store_revision = store_revision
+        self._wait_for_cache = wait_for_cache
         self._is_stopping = False
         self._results: Counter[tuple[str, str, str]] = Counter()
 
     @classmethod
     def of(cls, caches: Caches) -> "Health":
         """Return the health of a server with these caches."""
-        return cls(caches.fresh)
+        return cls(caches.barrier.revision, caches.wait_for)
 
     def stop(self) -> None:
         """Fail readiness, so that load balancers stop sending requests."""
@@ -103,22 +108,21 @@ class Health:
         """Return the failure messages by check name."""
         problems: dict[str, str] = {}
         if any(one in _STORE_CHECKS or one == "informer-sync" for one in checks):
-            problems = await self._store_problems()
+            problems = await self._storage_problems(includes_cache="informer-sync" in checks)
         if self._is_stopping:
             problems["shutdown"] = "process is shutting down"
         return {one: problems[one] for one in checks if one in problems}
 
-    async def _store_problems(self) -> dict[str, str]:
+    async def _storage_problems(self, *, includes_cache: bool) -> dict[str, str]:
         try:
             async with asyncio.timeout(CHECK_S):
-                await self._fresh()
+                revision = await self._store_revision()
         except TimeoutError:
-            problem = f"the store did not respond within {CHECK_S:g} s"
-            return dict.fromkeys((*_STORE_CHECKS, "informer-sync"), problem)
-        except Timeout as error:
-            return {"informer-sync": error.message}
+            return dict.fromkeys(_STORE_CHECKS, f"the store did not respond within {CHECK_S:g} s")
         except ApiError as error:
             return dict.fromkeys(_STORE_CHECKS, error.message)
+        if includes_cache and not await self._wait_for_cache(revision, CHECK_S):
+            return {"informer-sync": f"the watch cache is more than {CHECK_S:g} s behind the store"}
         return {}
 
 

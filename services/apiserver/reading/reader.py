@@ -1,6 +1,9 @@
 """Serves get, list and watch from the caches, with the requested resourceVersion semantics.
 
-Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions.
+A read without a resourceVersion goes to the store if the caches are late.
+
+Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions, and
+Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher/delegator.go.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,6 +28,10 @@ from ..storage.etcd import CompactedError, Etcd, KeyValue, prefix_end
 from .conversions import ensure_converted
 from .converted_fields import split
 from .paging import NEWEST, Page, Snapshots, Token, expired, page
+
+GET_CACHE_WAIT_S = 0.5
+LIST_CACHE_WAIT_S = 3.0
+"""How long a consistent read waits for the caches. A list is expensive for the store."""
 
 PAGE_SHARE = 16
 """A page is at most 1/PAGE_SHARE of a message, because encoding it blocks other requests."""
@@ -99,10 +106,14 @@ class Reader:
         self, served: ResourceType, namespace: str, name: str, resource_version: str = ""
     ) -> Entry:
         """Return one object as it is stored. Raises NotFound."""
-        await self._wait_for_version(resource_version)
         stored = versions.stored_as(served)
-        self._caches.unreadable.check(stored, namespace, name)
-        entry = self._caches.of(stored).get(paths.key(stored, namespace, name))
+        key = paths.key(stored, namespace, name)
+        if await self._revision_missing_from_cache(resource_version, GET_CACHE_WAIT_S):
+            item = await self._etcd.get(key)
+            entry = None if item is None else self._caches.entry_of(item, stored)
+        else:
+            self._caches.unreadable.check(stored, namespace, name)
+            entry = self._caches.of(stored).get(key)
         if entry is None:
             raise errors.not_found(served.resource, name)
         await ensure_converted((entry,), served, is_list=False)
@@ -151,8 +162,24 @@ class Reader:
                 return await self._list_store(stored, prefix, "", revision, selection, options)
             except CompactedError:
                 raise Gone("The resourceVersion for the provided list is too old.") from None
-        await self._wait_for_version(version)
-        return await self._list_cache(stored, prefix, selection, options)
+        return await self._list_newest(stored, prefix, selection, options, version)
+
+    async def _list_newest(
+        self,
+        stored: Resource,
+        prefix: str,
+        selection: Selection,
+        options: ListOptions,
+        version: str,
+        start: str = "",
+    ) -> Listed:
+        """Return a list that is not older than a resourceVersion."""
+        if revision := await self._revision_missing_from_cache(version, LIST_CACHE_WAIT_S):
+            try:
+                return await self._list_store(stored, prefix, start, revision, selection, options)
+            except CompactedError:  # or an object is unreadable, which the cache will report
+                await self._caches.reached(revision)
+        return await self._list_cache(stored, prefix, selection, options, start)
 
     async def _list_continued(
         self, stored: Resource, prefix: str, selection: Selection, options: ListOptions
@@ -160,8 +187,7 @@ class Reader:
         """Return a later page, from the first page's revision if that is still available."""
         token = Token.decode(options.continue_)
         if token.revision == NEWEST:
-            await self._caches.fresh()
-            return await self._list_cache(stored, prefix, selection, options, token.start)
+            return await self._list_newest(stored, prefix, selection, options, "", token.start)
         snapshot = self._snapshots.find(stored, token.revision)
         if snapshot is not None:
             result_page = await page(
@@ -175,11 +201,16 @@ class Reader:
         except CompactedError:
             raise expired(token.start) from None
 
-    async def _wait_for_version(self, resource_version: str) -> None:
-        if resource_version == "":
-            await self._caches.fresh()
-        elif resource_version != "0":
+    async def _revision_missing_from_cache(self, resource_version: str, wait_s: float) -> int:
+        """Wait for the caches; return 0 if they can serve the read, else the store's revision.
+
+        Raises Timeout if they do not reach a resourceVersion that the client has named.
+        """
+        if resource_version:
             await self._caches.reached(parse_version(resource_version))
+            return 0
+        revision = await self._caches.barrier.revision()
+        return 0 if await self._caches.wait_for(revision, wait_s) else revision
 
     async def _list_cache(
         self,

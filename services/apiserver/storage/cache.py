@@ -14,7 +14,6 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import NO_QUORUM, STOPPING, ApiError, Timeout
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.backoff import delay_s
-from pybernetes.primitives.dataclass import dataclass
 
 from ..core.watching.entry import Entry, FieldsOf, with_version
 from ..core.watching.history import Budget
@@ -24,6 +23,7 @@ from ..core.watching.watch_cache import Clock, WatchCache
 from . import paths
 from .etcd import CompactedError, Etcd, KeyValue, not_attempted, prefix_end
 from .etcd_watch import MARKER, Batch, Change, EtcdWatch
+from .read_barrier import ReadBarrier
 from .unreadable import UnreadableObjects
 
 REPLAYED_REVISIONS = 1_000
@@ -72,12 +72,6 @@ class Listener(Protocol):
         ...
 
 
-@dataclass(slots=True)
-class _Waiter:
-    revision: int
-    reached: asyncio.Future[None]
-
-
 class Caches:
     """The watch caches of all stored resources, kept in sync with the store."""
 
@@ -100,6 +94,7 @@ class Caches:
         self.unreadable = UnreadableObjects()
         """Objects that cannot be read; a cache keeps their last readable state, if any."""
         self.budget = Budget()
+        self.barrier = ReadBarrier(etcd)
         self._etcd = etcd
         self._layout = layout
         self._versions: dict[Owner, StoredVersions] = {}
@@ -111,12 +106,11 @@ class Caches:
         self._fields = {owner: fields_of(*owner) for owner in layout.resources()}
         self._listeners: dict[Owner, Listener] = {}
         self._rng = rng or random.Random()
-        self._waiters: list[_Waiter] = []
+        self._waiters: dict[asyncio.Future[None], int] = {}
+        """The revision that each waiting request needs."""
         self._has_waiters = asyncio.Event()
         self._advanced = asyncio.Event()
         self._watch: EtcdWatch | None = None
-        self._revision_requested = asyncio.Event()
-        self._revision_waiters: list[asyncio.Future[int]] = []
 
     def of(self, resource: Resource) -> WatchCache:
         """Return the cache of a resource, shared by all its versions."""
@@ -337,8 +331,7 @@ class Caches:
 
         Raises Unavailable or Timeout if the store does not respond.
         """
-        self._etcd.check_quorum()
-        await self.reached(await self._store_revision(), CONSISTENT_READ_TIMEOUT_S)
+        await self.reached(await self.barrier.revision(), CONSISTENT_READ_TIMEOUT_S)
         return self.revision
 
     def send_bookmarks(self) -> None:
@@ -348,45 +341,23 @@ class Caches:
 
     async def reached(self, revision: int, timeout_s: float | None = REVISION_TIMEOUT_S) -> None:
         """Wait until the caches have reached a revision. Raises Timeout."""
+        if not await self.wait_for(revision, timeout_s):
+            raise _too_large(revision, self.revision)
+
+    async def wait_for(self, revision: int, timeout_s: float | None) -> bool:
+        """Wait until the caches have reached a revision; return whether they did in time."""
         if self.revision >= revision:
-            return
-        waiter = _Waiter(revision, asyncio.get_running_loop().create_future())
-        self._waiters.append(waiter)
+            return True
+        reached: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiters[reached] = revision
         self._has_waiters.set()
         try:
-            async with asyncio.timeout(timeout_s):
-                await waiter.reached
-        except TimeoutError:
-            raise _too_large(revision, self.revision) from None
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    await reached
         finally:
-            if waiter in self._waiters:
-                self._waiters.remove(waiter)
-
-    async def fetch_revisions(self) -> None:
-        """Fetch the store's current revision for waiting reads, until cancelled.
-
-        All reads that arrive during one request share the next one.
-        """
-        while True:
-            await self._revision_requested.wait()
-            self._revision_requested.clear()
-            waiters, self._revision_waiters = self._revision_waiters, []
-            try:
-                revision = await self._etcd.current_revision()
-            except ApiError as error:
-                for future in waiters:
-                    if not future.done():
-                        future.set_exception(error)
-            else:
-                for future in waiters:
-                    if not future.done():
-                        future.set_result(revision)
-
-    async def _store_revision(self) -> int:
-        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._revision_waiters.append(future)
-        self._revision_requested.set()
-        return await future
+            self._waiters.pop(reached, None)
+        return self.revision >= revision  # it may have arrived together with the timeout
 
     async def _follow_once(self) -> None:
         self._watch = EtcdWatch(self._etcd, paths.ROOT, self.revision + 1)
@@ -442,12 +413,11 @@ class Caches:
         if self.revision >= self.newest:  # older states may use a key that has been retired
             self.unreadable.report()
         self._advanced.set()
-        for waiter in [
-            candidate for candidate in self._waiters if candidate.revision <= self.revision
-        ]:
-            self._waiters.remove(waiter)
-            if not waiter.reached.done():
-                waiter.reached.set_result(None)
+        for reached, needed_revision in list(self._waiters.items()):
+            if needed_revision <= self.revision:
+                del self._waiters[reached]
+                if not reached.done():
+                    reached.set_result(None)
 
     def _read(self, owner: Owner, item: KeyValue) -> tuple[Entry | None, Unreadable | None]:
         """Return the entry (None if undecodable) and the reason it is unreadable, if any."""

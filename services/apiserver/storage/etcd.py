@@ -1,6 +1,6 @@
 """The etcd client of the registry: ranges, guarded transactions and compaction.
 
-Uses only the etcd v3 API, so that real etcd can be the backend. Reads are retried until their
+Needs only the etcd v3 API, so that real etcd can be the backend. Reads are retried until their
 deadline, on another member when one fails. So are guarded transactions: if an attempt committed but
 its response was lost, the retry fails on its own guard, and the stored values show whether the
 write was ours.
@@ -8,7 +8,6 @@ write was ours.
 
 import asyncio
 import random
-import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import field
@@ -16,7 +15,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 
-from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import (
     NO_QUORUM,
@@ -28,10 +26,10 @@ from pybernetes.machinery.errors import (
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 
 from . import etcd_txn, paths
+from .etcd_member import ATTEMPT_TIMEOUT_S, Member
 from .etcd_timings import Timings, operation_of
 
 if TYPE_CHECKING:
@@ -39,9 +37,6 @@ if TYPE_CHECKING:
 
 CALL_TIMEOUT_S = 10.0
 """A call's deadline over all its attempts; longer than a leader election."""
-
-ATTEMPT_TIMEOUT_S = 1.5
-"""Timeout of one attempt, after which the client fails over from a hung member."""
 
 RANGE_TIMEOUT_S = 5.0
 """One attempt's deadline for a range read, which may be slow."""
@@ -142,43 +137,6 @@ class Refused:
     """An earlier attempt's response was lost: it may have committed and been overwritten."""
 
 
-class Member:
-    """One member of the store: its channel, and the stubs on it."""
-
-    def __init__(self, address: str, tls: TlsFiles | None) -> None:
-        self.address = address
-        self.channel = dial(address, tls)
-        self.kv = pb_grpc.KVStub(self.channel)
-        self.txn: Any = self.channel.unary_unary(
-            "/etcdserverpb.KV/Txn", response_deserializer=pb.TxnResponse.FromString
-        )
-        """KV.Txn, taking an already encoded request."""
-        self.lease = pb_grpc.LeaseStub(self.channel)
-        self.watch = pb_grpc.WatchStub(self.channel)
-        self.maintenance = pb_grpc.MaintenanceStub(self.channel)
-
-    async def keep_alive(self, request: pb.LeaseKeepAliveRequest, **options: Any) -> bool:
-        """Renew a lease once; return whether it exists. Raises AioRpcError."""
-        call = self.lease.LeaseKeepAlive(iter([request]), **options)
-        try:
-            return any([reply.TTL > 0 async for reply in call])
-        finally:
-            call.cancel()
-
-    async def version(self) -> tuple[int, ...]:
-        """Return the etcd version that the member reports. Raises AioRpcError.
-
-        It is empty if it is unknown: etcd 3.6.0 to 3.6.11 tell only users with the root role.
-        """
-        try:
-            status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_TIMEOUT_S)
-        except grpc.aio.AioRpcError as error:
-            if "permission denied" not in (error.details() or ""):
-                raise
-            return ()
-        return tuple(int(part) for part in re.findall(r"[0-9]+", status.version)[:3])
-
-
 class Etcd:
     """The etcd client, with failover between members."""
 
@@ -203,6 +161,12 @@ class Etcd:
         """
         self._member_index = 0
         self._rng = rng or random.Random()
+
+    async def run_batches(self) -> None:
+        """Batch transactions and reads of one key for members that support it, until cancelled."""
+        async with TaskGroup() as tasks:
+            for member in self._members:
+                tasks.create_task(member.batcher.run())
 
     async def close(self) -> None:
         """Close every channel."""
@@ -229,13 +193,13 @@ class Etcd:
     async def problems(self) -> list[str]:
         """Probe each member; return its error message, or "" if it is healthy."""
         async with TaskGroup() as tasks:
-            probes = [tasks.create_task(_problem_of(member)) for member in self._members]
+            probes = [tasks.create_task(member.problem()) for member in self._members]
         return [task.result() for task in probes]
 
     async def get(self, key: str) -> KeyValue | None:
         """Return a key's current value, with a linearizable read."""
-        request = pb.RangeRequest(key=key.encode())
-        reply = await self._call(lambda member: member.kv.Range, request, ("get", key))
+        request = pb.RangeRequest(key=key.encode()).SerializeToString()
+        reply = await self._call(lambda member: member.get, request, ("get", key))
         records = await self._key_values(reply.kvs)
         return records[0] if records else None
 
@@ -275,9 +239,9 @@ class Etcd:
 
     async def current_revision(self, *, is_probe: bool = False) -> int:
         """Return a revision at least as new as every write acknowledged before the call."""
-        request = pb.RangeRequest(key=paths.ROOT.encode(), count_only=True)
+        request = pb.RangeRequest(key=paths.ROOT.encode(), count_only=True).SerializeToString()
         reply = await self._call(
-            lambda member: member.kv.Range, request, ("revision", ""), is_probe=is_probe
+            lambda member: member.get, request, ("revision", ""), is_probe=is_probe
         )
         return int(reply.header.revision)
 
@@ -406,14 +370,6 @@ class Etcd:
             if on_retry is not None:
                 on_retry()
             await asyncio.sleep(wait_s)
-
-
-async def _problem_of(member: Member) -> str:
-    try:
-        await member.version()
-    except grpc.aio.AioRpcError as error:
-        return f"{member.address}: {error.details() or error.code().name}"
-    return ""
 
 
 def translated(

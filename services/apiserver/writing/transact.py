@@ -19,6 +19,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..core import trees
 from ..core.watching.entry import Entry, value_of, with_version
+from ..core.watching.lag import Lag
 from ..core.watching.unreadable import decoding_fault
 from ..storage import paths
 from ..storage.allocation import IP_ADDRESSES, Allocation
@@ -32,6 +33,8 @@ from .namespaces import NAMESPACES, check_open, is_certainly_active
 
 RETRY_S = 34.0
 """How long a write is retried on conflicts. Source: requestTimeoutUpperBound."""
+CATCH_UP_S = 1.0
+"""How long a write waits for a late cache. It then goes ahead: a Lease must still be renewed."""
 _ENDPOINTS = Resource("", "v1", "Endpoints", "endpoints", namespaced=True)
 
 
@@ -105,6 +108,7 @@ class Transactor:
         self._etcd = etcd
         self._leases = leases
         self._caches = caches
+        self._lag = Lag()
         self.allocation = allocation
 
     async def write(
@@ -126,6 +130,7 @@ class Transactor:
         network calls belong in these two. All three may raise an ApiError for the client. The
         updates in `charge` are committed together with the object.
         """
+        await self._let_cache_catch_up()
         state = self._read_cache(resource, namespace, name)
         if dry_run:
             await self._read_store(state)
@@ -161,11 +166,8 @@ class Transactor:
             except LeaseLostError:
                 self._leases.forget()
                 continue
-            if isinstance(reply, Committed):
-                revision = reply.revision
-            else:
-                revision = _own_revision(state, transaction, reply) if reply.is_doubtful else 0
-            if revision:
+            if revision := _committed_revision(state, transaction, reply):
+                self._lag.acknowledged(revision, cached_revision=self._caches.revision, now_s=now())
                 if charge is not None:
                     charge.stored(revision)
                 await self._worker.committed(resource.group, revision)
@@ -175,6 +177,12 @@ class Transactor:
             if charge is not None:
                 charge.refused(reply.current)
         raise errors.conflict(resource, name, "too many concurrent writes to the object")
+
+    async def _let_cache_catch_up(self) -> None:
+        now_s = asyncio.get_running_loop().time()
+        revision = self._lag.revision_to_await(cached_revision=self._caches.revision, now_s=now_s)
+        if revision:
+            await self._caches.wait_for(revision, CATCH_UP_S)
 
     async def add(self, objects: Sequence[tuple[Resource, Json]]) -> bool:
         """Create complete objects atomically; none are created if any of them exists."""
@@ -289,6 +297,15 @@ def _add_charge(transaction: Transaction, charge: Charge) -> None:
 def _allocates(resource: Resource) -> bool:
     """Return whether a resource's objects are allocated ClusterIPs or NodePorts."""
     return (resource.group, resource.plural) == ("", "services")
+
+
+def _committed_revision(
+    state: _Observed, transaction: Transaction, reply: Committed | Refused
+) -> int:
+    """Return the revision at which any attempt committed; 0 if none did. Raises Timeout."""
+    if isinstance(reply, Committed):
+        return reply.revision
+    return _own_revision(state, transaction, reply) if reply.is_doubtful else 0
 
 
 def _own_revision(state: _Observed, transaction: Transaction, response: Refused) -> int:

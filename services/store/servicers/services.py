@@ -3,6 +3,7 @@
 import random
 from typing import Any
 
+from pybernetes.component.rpc.batches.servicer import serve_batches
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.rpc.etcd import (
     election_pb2_grpc,
@@ -29,6 +30,9 @@ NAMES = (
     election.FULL_NAME,
 )
 
+BATCHED_METHODS = (f"/{kv.FULL_NAME}/Txn", f"/{kv.FULL_NAME}/Range")
+"""What the API server calls for each write and each consistent read."""
+
 
 def register(
     rpc: RpcServer,
@@ -43,6 +47,7 @@ def register(
     """Register all services on a server."""
     keys: Any = Guarded(kv.KV, store, tokens)
     kv.KV.register(keys, rpc.server)
+    serve_batches(rpc, BATCHED_METHODS)
     watch.Watch(hub, tokens).register(rpc.server)
     servicer: Any = Guarded(
         lambda store: lease.Lease(store, rng),

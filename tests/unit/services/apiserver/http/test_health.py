@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.machinery.errors import Timeout, Unavailable
+from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.apiserver.http.health import Health
 from pybernetes.services.apiserver.wire.messages import Request, Response
 from pybernetes.transport.http.query import Query
@@ -18,8 +18,12 @@ async def unreachable() -> int:
     raise Unavailable("the store cannot be reached")
 
 
-async def lagging() -> int:
-    raise Timeout("Too large resource version: 7, current: 5")
+async def current(revision: int, timeout_s: float) -> bool:
+    return True
+
+
+async def lagging(revision: int, timeout_s: float) -> bool:
+    return False
 
 
 async def get(health: Health, path: str, *query: tuple[str, str]) -> Response:
@@ -39,7 +43,7 @@ def failed(response: Response) -> list[str]:
 
 
 async def test_stopping_server_is_live_but_not_ready() -> None:
-    health = Health(fresh)
+    health = Health(fresh, current)
     assert (await get(health, "/readyz")).status == 200
     health.stop()
     unready = await get(health, "/readyz")
@@ -52,18 +56,18 @@ async def test_stopping_server_is_live_but_not_ready() -> None:
     ("store", "expected"),
     [
         (unreachable, ["etcd", "etcd-readiness"]),
-        (lagging, ["informer-sync"]),
+        (fresh, ["informer-sync"]),
     ],
 )
 async def test_unreachable_store_and_lagging_cache_fail_different_checks(
     store: Any, expected: list[str]
 ) -> None:
-    unready = await get(Health(store), "/readyz")
+    unready = await get(Health(store, lagging), "/readyz")
     assert failed(unready) == [f"[-]{name} failed: reason withheld" for name in expected]
 
 
 async def test_only_a_single_check_endpoint_shows_the_failure_reason() -> None:
-    health = Health(unreachable)
+    health = Health(unreachable, current)
     assert b"cannot be reached" not in (await get(health, "/healthz")).body
     single = await get(health, "/healthz/etcd")
     assert (single.status, single.body) == (
@@ -74,12 +78,12 @@ async def test_only_a_single_check_endpoint_shows_the_failure_reason() -> None:
 
 
 async def test_livez_passes_with_the_etcd_check_excluded() -> None:
-    health = Health(unreachable)
+    health = Health(unreachable, current)
     assert (await get(health, "/livez", ("exclude", "etcd"))).status == 200
 
 
 async def test_health_checks_are_exported_as_metrics() -> None:
-    lines = (await Health(unreachable).slis()).decode().splitlines()
+    lines = (await Health(unreachable, current).slis()).decode().splitlines()
     assert 'kubernetes_healthcheck{name="ping",type="livez"} 1.0' in lines
     assert 'kubernetes_healthcheck{name="etcd",type="readyz"} 0.0' in lines
     assert 'kubernetes_healthchecks_total{name="etcd",status="error",type="livez"} 1.0' in lines

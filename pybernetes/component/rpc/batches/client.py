@@ -1,0 +1,140 @@
+"""The client's side: makes calls on the stream while it is open, and plain calls otherwise.
+
+So a server without the service needs no special case, and no call waits for the stream. A call
+asks `run` to open it. When it breaks, or a call on it times out, it is cancelled, and all its calls
+fail as they would on a broken connection: they may have taken effect.
+"""
+
+import asyncio
+import itertools
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
+
+import grpc
+
+from pybernetes.rpc.batches import v1_pb2 as pb
+from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
+from pybernetes.tasks import TaskGroup
+from pybernetes.transport.status import CODES
+
+from .outbox import Outbox
+
+REOPEN_S = 1.0
+"""The pause after a stream has ended."""
+
+UNSUPPORTED_S = 600.0
+"""The pause if the server lacks the service; it may be upgraded."""
+
+Response = TypeVar("Response")
+
+
+class Batcher:
+    """The batched calls of one channel."""
+
+    def __init__(self, channel: grpc.aio.Channel) -> None:
+        self._channel = channel
+        self._stream: _Stream | None = None
+        self._is_wanted = asyncio.Event()
+
+    def method(
+        self, name: str, parse: Callable[[bytes], Response]
+    ) -> Callable[..., Awaitable[Response]]:
+        """Return a function that calls a method with an encoded request and a `timeout`.
+
+        Like a stub's method, it raises AioRpcError.
+        """
+        call_plainly: Any = self._channel.unary_unary(name)
+
+        async def call(request: bytes, *, timeout: float) -> Response:
+            if self._stream is not None and self._stream.is_open:
+                return parse(await self._stream.call(name, request, timeout))
+            self._is_wanted.set()
+            return parse(await call_plainly(request, timeout=timeout))
+
+        return call
+
+    async def run(self) -> None:
+        """Open the stream whenever calls are made without it, until cancelled."""
+        while True:
+            await self._is_wanted.wait()
+            self._stream = _Stream()
+            code = await self._stream.run(self._channel)
+            is_unsupported = code is grpc.StatusCode.UNIMPLEMENTED
+            await asyncio.sleep(UNSUPPORTED_S if is_unsupported else REOPEN_S)
+            self._is_wanted.clear()
+
+
+class _Stream:
+    """One stream, and its calls without a result."""
+
+    def __init__(self) -> None:
+        self.is_open = False
+        self._loop = asyncio.get_running_loop()
+        self._ids = itertools.count(1)
+        self._outbox = Outbox[pb.Call]()
+        self._waiting: dict[int, asyncio.Future[pb.Result]] = {}
+        self._ended: asyncio.Future[grpc.StatusCode] = self._loop.create_future()
+
+    async def call(self, method: str, request: bytes, timeout_s: float) -> bytes:
+        call_id = next(self._ids)
+        self._waiting[call_id] = self._loop.create_future()
+        self._outbox.put(pb.Call(id=call_id, method=method, request=request), len(request))
+        # Only the end of the stream keeps a frozen server from running the call much later.
+        timer = self._loop.call_later(
+            timeout_s, self._end, grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"
+        )
+        try:
+            result = await self._waiting[call_id]
+        finally:
+            timer.cancel()
+            del self._waiting[call_id]
+        if result.code:
+            no_metadata = grpc.aio.Metadata()
+            raise grpc.aio.AioRpcError(CODES[result.code], no_metadata, no_metadata, result.details)
+        return result.response
+
+    async def run(self, channel: grpc.aio.Channel) -> grpc.StatusCode:
+        """Open the stream, and return the status with which it ends."""
+        exchange = pb_grpc.BatchesStub(channel).Exchange()
+        try:
+            async with TaskGroup() as tasks:
+                sender = tasks.create_task(self._send_calls(exchange))
+                receiver = tasks.create_task(self._receive_results(exchange))
+                code = await self._ended
+                sender.cancel()
+                receiver.cancel()
+        finally:
+            exchange.cancel()
+        return code
+
+    async def _send_calls(self, exchange: Any) -> None:
+        try:
+            while (calls := await self._outbox.take()) and self.is_open:
+                await exchange.write(pb.Calls(calls=calls))
+        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+            self.is_open = False  # the receiver gets the last results, and the status
+
+    async def _receive_results(self, exchange: Any) -> None:
+        try:
+            self.is_open = await exchange.read() is not grpc.aio.EOF
+            while (batch := await exchange.read()) is not grpc.aio.EOF:
+                for result in batch.results:
+                    self._deliver(result)
+        except grpc.aio.AioRpcError as error:
+            self._end(error.code(), error.details() or error.code().name)
+        finally:
+            self._end(grpc.StatusCode.UNAVAILABLE, "the stream of batches has ended")
+
+    def _deliver(self, result: pb.Result) -> None:
+        future = self._waiting.get(result.id)
+        if future is not None and not future.done():  # otherwise its caller was cancelled
+            future.set_result(result)
+
+    def _end(self, code: grpc.StatusCode, details: str) -> None:
+        self.is_open = False
+        if not self._ended.done():
+            self._ended.set_result(code)
+        # Never the stream's own status: a caller could take it for the refusal of its request.
+        unavailable = grpc.StatusCode.UNAVAILABLE.value[0]
+        for call_id in self._waiting:
+            self._deliver(pb.Result(id=call_id, code=unavailable, details=details))

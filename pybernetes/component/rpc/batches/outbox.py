@@ -1,0 +1,36 @@
+"""The calls or results that wait for the next message of a stream."""
+
+import asyncio
+from collections import deque
+from typing import Generic, TypeVar
+
+BATCH_BYTES = 1 << 20
+"""A batch ends with the item that reaches this size."""
+
+Item = TypeVar("Item")
+
+
+class Outbox(Generic[Item]):
+    """A queue from which one sender takes everything that is waiting."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[tuple[Item, int]] = deque()
+        self._has_items = asyncio.Event()
+
+    def put(self, item: Item, size_bytes: int) -> None:
+        """Queue an item."""
+        self._waiting.append((item, size_bytes))
+        self._has_items.set()
+
+    async def take(self) -> list[Item]:
+        """Wait for an item, and return the next batch."""
+        await self._has_items.wait()
+        batch = []
+        batch_bytes = 0
+        while self._waiting and batch_bytes < BATCH_BYTES:
+            item, size_bytes = self._waiting.popleft()
+            batch.append(item)
+            batch_bytes += size_bytes
+        if not self._waiting:
+            self._has_items.clear()
+        return batch

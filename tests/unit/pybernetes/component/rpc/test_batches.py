@@ -1,0 +1,170 @@
+"""A batched call has the result of a plain one, on every pairing of the transports."""
+
+import asyncio
+import itertools
+import random
+from contextlib import asynccontextmanager
+
+import grpc
+import pytest
+
+from pybernetes.component.rpc.batches.client import Batcher
+from pybernetes.component.rpc.batches.outbox import BATCH_BYTES, Outbox
+from pybernetes.component.rpc.batches.servicer import CALLS_MAX, serve_batches
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.server import RpcServer
+from pybernetes.component.rpc.transports import Pair
+from pybernetes.rpc.batches import v1_pb2 as pb
+from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
+from tests.support.relay import Relay
+
+ECHO = "/Test/Echo"
+WAIT_S = 30
+
+
+class Lab:
+    """A server, and a batching client behind a link that can break."""
+
+    def __init__(self, server_pair, *, serves_batches):
+        self.rpc = RpcServer("127.0.0.1:0", None, pair=server_pair)
+        self.entered = asyncio.Event()
+        self.released = asyncio.Event()
+        self.cancelled = asyncio.Event()
+        handlers = {"Echo": grpc.unary_unary_rpc_method_handler(self.echo)}
+        self.rpc.server.add_registered_method_handlers("Test", handlers)
+        if serves_batches:
+            serve_batches(self.rpc, [ECHO])
+
+    async def echo(self, request, context):
+        if request == b"how":  # a plain call has its own deadline
+            return b"batched" if context.time_remaining() is None else b"plain"
+        if request.startswith(b"refuse"):
+            await context.abort(grpc.StatusCode.NOT_FOUND, request.decode())
+        if request == b"block":
+            self.entered.set()
+            try:
+                await self.released.wait()
+            except asyncio.CancelledError:
+                self.cancelled.set()
+                raise
+        return request
+
+    async def call(self, request, timeout_s=WAIT_S):
+        try:
+            return await self.method(request, timeout=timeout_s)
+        except grpc.aio.AioRpcError as error:
+            return error.code().name, error.details()
+
+    async def call_until_batched(self):
+        how = None
+        while how != b"batched":  # only calls make the client open a stream
+            await asyncio.sleep(0.01)
+            how = await self.call(b"how")
+
+    async def start_blocked_call(self):
+        call = asyncio.ensure_future(self.call(b"block"))
+        await self.entered.wait()
+        return call
+
+    def counts(self):
+        (echo,) = [method for method in self.rpc.methods() if method.name == ECHO]
+        return echo.started, echo.succeeded, dict(echo.failed)
+
+
+@pytest.fixture(params=list(itertools.product(Pair, Pair)), ids="-to-".join)
+def pairs(request):
+    return request.param
+
+
+@asynccontextmanager
+async def running(pairs, *, serves_batches=True):
+    client_pair, server_pair = pairs
+    lab = Lab(server_pair, serves_batches=serves_batches)
+    lab.link = Relay(f"127.0.0.1:{await lab.rpc.start()}")
+    await lab.link.listen()
+    try:
+        async with (
+            dial(lab.link.address, None, pair=client_pair) as lab.channel,
+            asyncio.TaskGroup() as tasks,
+        ):
+            batcher = Batcher(lab.channel)
+            lab.method = batcher.method(ECHO, bytes)
+            batching = tasks.create_task(batcher.run())
+            if serves_batches:
+                await lab.call_until_batched()
+            yield lab
+            batching.cancel()
+    finally:
+        await lab.link.close()
+        await lab.rpc.drain(0)
+
+
+@pytest.mark.parametrize("serves_batches", [True, False])
+async def test_each_call_gets_its_own_result_and_is_counted(pairs, serves_batches):
+    rng = random.Random(1)
+    accepted = [rng.randbytes(rng.randrange(300)) for _ in range(CALLS_MAX + 20)]
+    accepted += [b"", rng.randbytes(BATCH_BYTES - 1), rng.randbytes(3 * BATCH_BYTES)]
+    refused = {b"refuse %d" % number: ("NOT_FOUND", f"refuse {number}") for number in range(20)}
+    requests = [*accepted, *refused]
+    rng.shuffle(requests)
+    async with running(pairs, serves_batches=serves_batches) as lab:
+        before, _, _ = lab.counts()
+        results = await asyncio.gather(*map(lab.call, requests))
+    assert results == [refused.get(request, request) for request in requests]
+    failures = {grpc.StatusCode.NOT_FOUND: len(refused)}
+    assert lab.counts() == (before + len(requests), before + len(accepted), failures)
+
+
+async def test_slow_or_cancelled_call_does_not_hold_up_others(pairs):
+    async with running(pairs) as lab:
+        blocked = await lab.start_blocked_call()
+        assert await lab.call(b"how") == b"batched"
+        blocked.cancel()
+        lab.released.set()
+        assert await lab.call(b"how") == b"batched"
+
+
+async def test_lost_response_is_unavailable_and_the_stream_is_reopened(pairs):
+    async with running(pairs) as lab:
+        blocked = await lab.start_blocked_call()
+        lab.link.break_connections()
+        code, _ = await blocked
+        assert code == "UNAVAILABLE"
+        await lab.call_until_batched()
+
+
+async def test_timeout_cancels_the_calls_on_the_server(pairs):
+    async with running(pairs) as lab:
+        blocked = await lab.start_blocked_call()
+        assert await lab.call(b"block", timeout_s=0.01) == ("UNAVAILABLE", "Deadline Exceeded")
+        assert await blocked == ("UNAVAILABLE", "Deadline Exceeded")
+        assert await lab.call(b"how") == b"plain"
+        await lab.cancelled.wait()
+
+
+async def test_draining_server_finishes_its_calls_and_starts_no_more(pairs):
+    async with running(pairs) as lab:
+        blocked = await lab.start_blocked_call()
+        lab.rpc.health.end()
+        assert await lab.call(b"late") == ("UNAVAILABLE", "the server is shutting down")
+        lab.released.set()
+        assert await blocked == b"block"
+
+
+async def test_other_methods_are_refused_and_a_half_closed_stream_gets_all_results(pairs):
+    calls = [
+        pb.Call(id=7, method="/grpc.health.v1.Health/Check"),
+        pb.Call(id=8, method=ECHO, request=b"hello"),
+    ]
+    async with running(pairs) as lab:
+        exchange = pb_grpc.BatchesStub(lab.channel).Exchange(iter([pb.Calls(calls=calls)]))
+        messages = [list(message.results) async for message in exchange]
+    refusal = pb.Result(id=7, code=12, details=f"only {ECHO} can be batched")
+    assert messages == [[], [refusal, pb.Result(id=8, response=b"hello")]]
+
+
+async def test_batch_has_all_that_waits_up_to_its_size_limit():
+    outbox = Outbox()
+    for name, size_bytes in (("a", 1), ("b", BATCH_BYTES), ("c", 1), ("d", 1)):
+        outbox.put(name, size_bytes)
+    assert [await outbox.take(), await outbox.take()] == [["a", "b"], ["c", "d"]]
