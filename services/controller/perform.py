@@ -29,6 +29,7 @@ from .core.actions import (
 )
 from .core.namespaces.namespace import FINALIZER
 from .core.ownership import adoption_patch
+from .uncertain_writes import is_outcome_unknown
 
 CONCURRENCY_MAX = 64
 """The most concurrent requests of one batch, counted separately for creates and other writes."""
@@ -182,7 +183,7 @@ class Performer:
         )
 
     async def _batch(self, batch: Batch, record_write: RecordWrite) -> None:
-        """Perform a batch; wait for the requests in flight, then raise the first failure.
+        """Perform a batch; wait for the requests in flight, then raise one failure.
 
         Creates use slow start: one request at first, and one more concurrent request for each
         success. A create that is rejected is thus sent once, not once per object.
@@ -213,7 +214,8 @@ class Performer:
             for _ in others[:CONCURRENCY_MAX]:
                 tasks.create_task(work(rest, tasks))
         if failures:
-            raise failures[0]
+            # A rejection must not hide from the caller that another write may have been stored.
+            raise next(filter(is_outcome_unknown, failures), failures[0])
 
     async def _delete_contents(self, contents: tuple[Resource, ...], namespace: str) -> None:
         """Delete all that can be deleted, then raise ContentsRemain if something could not."""

@@ -6,6 +6,7 @@ with backoff and does not block others; an exception outside a reconcile crashes
 
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from datetime import datetime
+from functools import partial
 from typing import Any, Generic, Protocol, TypeVar
 
 from pybernetes.client.informer import Informer
@@ -19,8 +20,9 @@ from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 
-from .core.actions import Action, RecheckAt
+from .core.actions import Action, RecheckAt, written_kinds
 from .perform import RecordWrite
+from .uncertain_writes import UncertainWrites, is_outcome_unknown
 
 K = TypeVar("K", bound=Hashable)
 S = TypeVar("S")
@@ -89,6 +91,7 @@ class Controller(Generic[K, S]):
         caches: Caches,
         clock: Clock,
         progress: Progress,
+        request_progress: Callable[[], Awaitable[str]],
         size: Callable[[S], int] = lambda observed: 0,
         workers_min: int = 1,
     ) -> None:
@@ -107,6 +110,7 @@ class Controller(Generic[K, S]):
         self._caches = caches
         self._clock = clock
         self._writes: Writes[K] = Writes()
+        self._uncertain_writes: UncertainWrites[K] = UncertainWrites(request_progress, clock)
         self._log = get_logger(name)
 
     def left(self) -> Iterator[str]:
@@ -170,7 +174,8 @@ class Controller(Generic[K, S]):
 
     async def _sync(self, key: K) -> bool:
         """Reconcile a key if the caches show its previous writes; return whether it ran."""
-        if not self._writes.settled(key):
+        is_settled = await self._uncertain_writes.settled(key) and self._writes.settled(key)
+        if not is_settled:
             self.queue.add_after(key, UNSETTLED_RECHECK_S)
             return False
         observed = await self._observe(key)
@@ -184,10 +189,18 @@ class Controller(Generic[K, S]):
                 wait = action.when - self._clock.now()
                 self.queue.recheck_after(key, wait.total_seconds())
             else:
-                await self._perform(
-                    action, lambda obj, is_deleted: self._record_write(key, obj, is_deleted)
-                )
+                await self._perform_and_record(key, action)
         return True
+
+    async def _perform_and_record(self, key: K, action: Action) -> None:
+        """Perform an action, and record what the key's next reconcile must wait for."""
+        try:
+            await self._perform(action, partial(self._record_write, key))
+        except errors.ApiError as error:
+            if is_outcome_unknown(error):
+                caches = map(self._caches.find, written_kinds(action))
+                self._uncertain_writes.record(key, [cache for cache in caches if cache is not None])
+            raise
 
     def _record_write(self, key: K, obj: Kind, is_deleted: bool) -> None:
         cache = self._caches.find(type(obj))

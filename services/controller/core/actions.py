@@ -140,6 +140,21 @@ Write: TypeAlias = Create | Delete | Patch | Adopt
 Action: TypeAlias = Write | Batch | DeleteContents | Finalize | RecordEvent | RecheckAt
 
 
+def written_kinds(action: Action) -> set[type[Object]]:
+    """Return the kinds that an action writes; none for DeleteContents, which is idempotent."""
+    match action:
+        case Create(kind):
+            return {kind}
+        case Delete(obj=obj) | Patch(obj=obj) | Adopt(obj=obj):
+            return {type(obj)}
+        case Finalize():
+            return {Namespace}
+        case Batch(writes):
+            return {kind for write in writes for kind in written_kinds(write)}
+        case _:
+            return set()
+
+
 def tree_of(struct: msgspec.Struct) -> Json:
     """Return the JSON tree of a Struct, defaults left out."""
     tree: Json = _format_timestamps(msgspec.to_builtins(struct, builtin_types=(datetime,)))

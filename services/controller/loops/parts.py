@@ -98,6 +98,7 @@ class ControllerContext:
             caches=self.caches,
             clock=self.clock,
             progress=self.client.progress,
+            request_progress=self.client.request_progress,
             size=size,
             workers_min=workers_min,
         )

@@ -47,6 +47,8 @@ class ControllerApi(Api):
         """The names whose deletion, eviction or scale is refused, and the plurals whose list is."""
         self.patched_through: dict[str, str] = {}
         """The API version of the last patch of each name."""
+        self.lost_responses: dict[str, errors.ApiError] = {}
+        """By plural, the error that the next create returns although its object is stored."""
 
     async def Delete(self, request: pb.DeleteRequest, context: Any) -> pb.ObjectReply:
         if request.ref.name in self.refused:
@@ -88,7 +90,10 @@ class ControllerApi(Api):
         if not ref.subresource:
             where = ObjectRef(ref.group, ref.resource, version=ref.version)
             request.object = orjson.dumps(_defaulted(where, tree))
-        return await super().Create(request, context)
+        reply = await super().Create(request, context)
+        if ref.resource in self.lost_responses:
+            raise self.lost_responses.pop(ref.resource)
+        return reply
 
     async def Patch(self, request: pb.PatchRequest, context: Any) -> pb.ObjectReply:
         self.patched_through[request.ref.name] = request.ref.version

@@ -108,6 +108,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
         caches=context.caches,
         clock=context.clock,
         progress=context.client.progress,
+        request_progress=context.client.request_progress,
     )
 
     def target_changed(old: Any, new: Any) -> None:

@@ -123,6 +123,7 @@ def vertical_pod_autoscalers(context: ControllerContext, config: Config) -> Loop
         caches=context.caches,
         clock=context.clock,
         progress=context.client.progress,
+        request_progress=context.client.request_progress,
     )
 
     observer.vpas.add_handler(on_spec_change(controller.queue.add))

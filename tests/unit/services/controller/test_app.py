@@ -277,6 +277,16 @@ async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: Fake
         await eventually(lambda: len(fake.list(Pod, "default")) == 2)
 
 
+async def test_a_failed_create_is_retried_although_a_bookmark_is_lost(fake: FakeObjects) -> None:
+    fake.bookmarks_after = 2
+    async with running(fake, leader_elect=False, controllers=("replicaset",)):
+        await eventually(lambda: ("Watch", "pods", "") in fake.calls)
+        fake.fail("Create", errors.Unavailable("connection refused"))
+        fake.put(ReplicaSet, web(1))
+        await eventually(lambda: len(fake.list(Pod, "default")) == 1)
+    assert fake.bookmarks_after == 0
+
+
 @pytest.mark.parametrize("version", ["1.36", "1.37"])
 async def test_only_1_37_asks_for_its_new_resources(fake: FakeObjects, version: str) -> None:
     new = {"clustertrustbundles", "podcertificaterequests"}

@@ -18,6 +18,7 @@ from pybernetes.api.core_v1 import (
     ReplicationController,
 )
 from pybernetes.contracts import auto_rollback
+from pybernetes.machinery import errors
 from tests.support.simulated_cluster.manifests import TEMPLATE, WEB, claim, pod, ready, workload
 
 FORCE = {"gracePeriodSeconds": 0}
@@ -48,6 +49,27 @@ def test_replicas_are_adopted_replaced_and_scaled_down(start, kind, selector):
     assert len(cluster.names(Pod)) == 1
     cluster.delete(Pod, *cluster.names(Pod))
     cluster.delete(kind, "web")
+
+
+@pytest.mark.parametrize("error", [errors.Unavailable, errors.Timeout, errors.Internal])
+@pytest.mark.parametrize(("kind", "manifest"), [(Job, JOB), (ReplicaSet, workload())])
+def test_a_pod_is_created_once_although_the_response_is_lost(start, kind, manifest, error):
+    cluster = start(kind.resource.kind.lower())
+    cluster.delay(Pod, 5)
+    cluster.api.lost_responses["pods"] = error("connection reset")
+    cluster.put(kind, "web", **manifest)
+    cluster.wait(30)
+    assert cluster.api.objects.calls.count(("Create", "pods", "")) == 1
+    assert len(cluster.names(Pod)) == 1
+
+
+def test_a_create_that_was_not_stored_is_repeated_without_a_pod_event(start):
+    cluster = start("replicaset")
+    cluster.wait()
+    cluster.api.objects.fail("Create", errors.Unavailable("connection refused"))
+    cluster.put(ReplicaSet, "web", **workload())
+    cluster.wait(3)
+    assert len(cluster.names(Pod)) == 1
 
 
 def test_recreate_starts_the_new_pod_when_the_old_one_has_terminated(start):
