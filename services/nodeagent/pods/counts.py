@@ -11,10 +11,28 @@ from typing import TYPE_CHECKING, Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings, labelled, labelled_histogram
 
+from ..core.pods.plan import (
+    CreateSandbox,
+    ReleaseNetwork,
+    RemoveSandbox,
+    ResizeContainer,
+    StartContainer,
+    StopContainer,
+)
 from ..core.pods.probes import Kind
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
+
+OPERATIONS: Final = {
+    CreateSandbox: "run_podsandbox",
+    StartContainer: "start_container",
+    ResizeContainer: "update_container_resources",
+    StopContainer: "stop_container",
+    ReleaseNetwork: "stop_podsandbox",
+    RemoveSandbox: "remove_podsandbox",
+}
+"""The metric label of each step, named as in CRI."""
 
 OPERATIONS_S: Final = tuple(0.005 * 2.5**power for power in range(14))
 STARTS_S: Final = (

@@ -48,6 +48,7 @@ from ..core.pods.stop_order import spec_grace_s
 from ..core.volumes.ephemeral import all_containers
 from ..runtime.protocol import Rejected, StartError
 from .actions import PodActions
+from .counts import OPERATIONS
 from .probes import PodProbes
 from .reporter import MirrorReporter, Reporter
 
@@ -65,16 +66,6 @@ FINISHED_RESYNC_S = 600.0
 RESYNC_TICK_S = 10.0
 """A resync is up to this much early, so that those of several pods run together."""
 SANDBOX_FAILED = "Failed to create pod sandbox: "
-
-OPERATIONS = {
-    CreateSandbox: "run_podsandbox",
-    StartContainer: "start_container",
-    ResizeContainer: "update_container_resources",
-    StopContainer: "stop_container",
-    ReleaseNetwork: "stop_podsandbox",
-    RemoveSandbox: "remove_podsandbox",
-}
-"""The metric label of each step, named as in CRI."""
 
 log = get_logger("pod-worker")
 
@@ -336,6 +327,7 @@ class PodWorker:
             shortage=self.shortage(self._pod),
             started_with=dict(self._started_with),
             release=self._actions.config.release,
+            awaits_volumes=self._actions.volumes.are_pending(self._pod),
         )
         if self._actions.simulator is not None:
             inputs, self._outlook = await self._actions.simulator.steer(inputs)

@@ -82,10 +82,19 @@ class PodVolumes:
         """The image volumes that the runtime has pinned, by pod UID."""
         self._fs_group_applied: set[str] = set()
         """Pods whose `fsGroup` has been applied once; later syncs use OnRootMismatch."""
+        self._mounted_pods: set[str] = set()
+        """Pods whose volumes have all been mounted, apart from image volumes."""
 
     def driver(self, name: str) -> Driver | None:
         """Return a CSI driver of this node; None if it is not registered."""
         return self.drivers.find(name)
+
+    def are_pending(self, pod: Pod) -> bool:
+        """Whether the pod has volumes that this process has not mounted yet.
+
+        The pull of an image volume does not count: a kubelet has created the sandbox by then.
+        """
+        return bool(pod.spec.volumes) and pod.metadata.uid not in self._mounted_pods
 
     async def set_up(self, pod: Pod, references: References, ip: str) -> ReadyVolumes:
         """Create, write and mount a pod's volumes on the node. Raises ConfigError."""
@@ -99,7 +108,11 @@ class PodVolumes:
             if isinstance(volume, Csi | Remote):
                 with self.metrics.mounting(uid, volume.name):
                     volume_paths[volume.name] = await self._mounted(pod, volume)
-            elif isinstance(volume, Image):
+        if self.are_pending(pod):
+            self._mounted_pods.add(uid)
+            self.on_change(uid)  # the status shows the pod IP during the pulls that follow
+        for volume in resolved:
+            if isinstance(volume, Image):
                 with self.metrics.mounting(uid, volume.name):
                     volume_paths[volume.name] = await self._image(pod, volume, references)
         self.metrics.in_use(uid)
@@ -168,6 +181,7 @@ class PodVolumes:
         await in_thread(files.remove, root)
         self.metrics.forget(uid)
         self._fs_group_applied.discard(uid)
+        self._mounted_pods.discard(uid)
         self._written.pop(uid, None)
         self._pinned.pop(uid, None)
 

@@ -10,7 +10,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .observed import Limits, Observed, Sandbox
 from .probes import Health
-from .restarts import NOT_MOUNTED, Backoff, Failure
+from .restarts import Backoff, Failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,11 +127,13 @@ class Inputs:
     started_with: Mapping[str, ResourceRequirements] = field(default_factory=dict)
     """By container name, the resources of a run that the pod's status may not show yet."""
     release: Release = DEFAULT
+    awaits_volumes: bool = False
+    """Whether the pod has volumes that the node agent has not mounted since its own start."""
 
     @property
     def shown_sandbox(self) -> Sandbox | None:
         """None until the volumes are mounted, because a kubelet creates it only then."""
-        is_mounting = any(each.reason == NOT_MOUNTED for each in self.failures.values())
-        was_hidden = self.pod.metadata.deletion_timestamp is not None and not self.pod.status.pod_ip
-        is_hidden = (is_mounting or was_hidden) and not self.observed.runs
+        if self.observed.runs or self.pod.status.pod_ip:  # the volumes were mounted earlier
+            return self.observed.sandbox
+        is_hidden = self.awaits_volumes or self.pod.metadata.deletion_timestamp is not None
         return None if is_hidden else self.observed.sandbox

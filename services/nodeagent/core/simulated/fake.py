@@ -16,7 +16,7 @@ from pybernetes.rules.pod_resources import is_sidecar
 from ..pods.plan import Inputs
 from ..pods.restarts import Failure
 from .behaviour import Behaviour, Rule, convert, format_error
-from .lifecycle import failures_of, next_change, ready_at, starts_at
+from .lifecycle import failures_of, has_mount_failure, next_change, ready_at, starts_at
 
 JOB_S: Final = 1.0
 """The default run time of a Job's pod: long enough for clients to see it Running."""
@@ -59,7 +59,10 @@ def default_lasts_s(pod: Pod) -> float | None:
 def steered(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlook]:
     """Return the inputs with the delays and failures of a behaviour, and the pod's outlook."""
     pod, observed, now = inputs.pod, inputs.observed, inputs.now
-    failures = {**inputs.failures, **failures_of(pod, behaviour)}
+    configured_failures = failures_of(pod, behaviour)
+    failures = {**inputs.failures, **configured_failures}
+    if configured_failures:  # they prevent the start that would mount the volumes
+        inputs = replace(inputs, awaits_volumes=has_mount_failure(failures))
     start = starts_at(pod, behaviour, now)
     is_late = observed.sandbox is None and behaviour.starts_after_s > 0 and start > now
     if is_late:

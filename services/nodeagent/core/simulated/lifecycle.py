@@ -30,7 +30,7 @@ from ..pods.plan import (
 )
 from ..pods.probes import Health
 from ..pods.resize import limits_of, resize
-from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, Backoff, Failure
+from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, NOT_MOUNTED, Backoff, Failure
 from ..pods.status import status
 from .behaviour import Behaviour
 from .observed import containers_of, observed_of, started_run
@@ -90,13 +90,16 @@ def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodSt
     """Advance a pod's simulation to `now`."""
     observed = observed_of(pod)
     failures = failures_of(pod, behaviour)
+    awaits_volumes = has_mount_failure(failures)
     while True:
         observed = _exit_expired(pod, observed, behaviour, now)
         health = {
             run.name: Health(started=True, ready=ready_at(run, behaviour) <= now)
             for run in observed.running()
         }
-        inputs = Inputs(pod, observed, health, _backoffs(observed), now, failures)
+        inputs = Inputs(
+            pod, observed, health, _backoffs(observed), now, failures, awaits_volumes=awaits_volumes
+        )
         plan = decide(inputs)
         due = _due(pod, plan, behaviour, now)
         if due > now or not _steps(plan):
@@ -217,6 +220,10 @@ def failures_of(pod: Pod, behaviour: Behaviour) -> dict[str, Failure]:
         for each in containers_of(pod)
         if (fails := behaviour.of(each.name).fails)
     }
+
+
+def has_mount_failure(failures: dict[str, Failure]) -> bool:
+    return any(failure.reason == NOT_MOUNTED for failure in failures.values())
 
 
 def _backoffs(observed: Observed) -> dict[str, Backoff]:

@@ -17,6 +17,7 @@ from pybernetes.services.nodeagent.cgroups.pods import PodGroups
 from pybernetes.services.nodeagent.core.pods.observed import Observed, Sandbox
 from pybernetes.services.nodeagent.core.resources.groups import pod_path
 from pybernetes.services.nodeagent.node.runtimes import choose
+from pybernetes.services.nodeagent.pods import worker as worker_module
 from pybernetes.services.nodeagent.pods.worker import PodWorker
 from tests.support import one_node
 from tests.support.builders import pod_tree
@@ -127,3 +128,47 @@ async def test_a_pod_level_memory_limit_below_usage_is_an_error_until_usage_fall
             assert await settled("32Mi", 48) == (64, "64Mi", ["Error"])
             assert await settled("32Mi", 16) == (32, "32Mi", [])
             running.cancel()
+
+
+def stall(monkeypatch, owner, method_name):
+    """Make a method hang until the returned event is set."""
+    method = getattr(owner, method_name)
+    released = asyncio.Event()
+
+    async def stalled(*arguments):
+        await released.wait()
+        return await method(*arguments)
+
+    monkeypatch.setattr(owner, method_name, stalled)
+    return released
+
+
+@pytest.mark.parametrize(
+    ("source", "pulling_method"),
+    [({"emptyDir": {}}, "start_container"), ({"image": {"reference": "data"}}, "image_layers")],
+)
+async def test_the_pod_ip_is_hidden_during_a_mount_and_shown_during_a_pull(
+    tmp_path, monkeypatch, source, pulling_method
+):
+    monkeypatch.setattr(worker_module, "INTERIM_REPORT_S", 0)
+    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    runtime = await choose(config, clock)
+    actions = one_node.actions(config, runtime)
+    may_mount = stall(monkeypatch, actions.volumes, "set_up")
+    stall(monkeypatch, runtime, pulling_method)
+    async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
+        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        main = container("main", "", volumeMounts=[{"name": "v", "mountPath": "/mnt"}])
+        node.run("web", containers=[main], volumes=[{"name": "v", **source}])
+        worker = PodWorker(node.pod("web"), actions, client, clock)
+        actions.volumes.on_change = lambda _uid: worker.retry_now()
+        await runtime.start(lambda _uid: worker.poke())
+        await actions.create_sandbox(node.pod("web"))
+        async with asyncio.TaskGroup() as tasks:
+            running = tasks.create_task(worker.run())
+            await node.watch_until(lambda: bool(node.pod("web").status.container_statuses))
+            assert node.pod("web").status.pod_ip == ""
+            may_mount.set()
+            await node.watch_until(lambda: bool(node.pod("web").status.pod_ip))
+            running.cancel()
+        assert node.pod("web").status.phase == "Pending"

@@ -204,3 +204,10 @@ def test_a_restarting_sidecar_uninitializes_a_pod_whose_containers_all_wait(wait
     pod = msgspec.convert(pod_tree(uid="u", initContainers=[SIDECAR]), Pod)
     shown = status(Report(Inputs(pod, observed, {}, {}, NOW), Plan(waiting=waiting), "10.0.0.1"))
     assert next(x.status for x in shown.conditions if x.type == "Initialized") == expected
+
+
+def test_a_restarted_agent_shows_the_ip_of_running_containers_without_a_new_mount() -> None:
+    pod = msgspec.convert(pod_tree(uid="u"), Pod)
+    observed = Observed(Sandbox("10.0.0.2"), {"main": (run("main"),)})
+    inputs = Inputs(pod, observed, {}, {}, NOW, awaits_volumes=True)
+    assert status(Report(inputs, Plan(), "10.0.0.1")).pod_ip == "10.0.0.2"
