@@ -68,7 +68,7 @@ def deletion_rank(
 ) -> tuple[bool, int, bool, int, int, float, int, float]:
     """Return a sort key that puts the pods to delete first at the front.
 
-    In order: unscheduled, not running, not ready, low deletion cost, many `neighbours` (ready pods
+    In order: unscheduled, not running, not ready, low deletion cost, many `neighbours` (active pods
     of the same application on its node), recently ready, often restarted, newest.
     """
     since = ready_since(pod)
@@ -94,10 +94,10 @@ def deletion_cost(pod: Pod) -> int:
 
 
 def neighbours(related: "tuple[Pod, ...]") -> dict[str, int]:
-    """Return how many of the related pods are active and ready, for each node."""
+    """Return how many of the related pods are active, for each node."""
     counts: dict[str, int] = {}
     for pod in related:
-        if is_active(pod) and is_ready(pod):
+        if is_active(pod):
             counts[pod.spec.node_name] = counts.get(pod.spec.node_name, 0) + 1
     return counts
 

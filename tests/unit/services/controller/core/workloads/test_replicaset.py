@@ -121,6 +121,12 @@ def test_scale_down_prefers_pods_on_the_same_node() -> None:
     assert deleted(actions(replicaset(2), alone, *together))[0].startswith("twin")
 
 
+def test_scale_down_also_counts_the_unready_pods_of_a_node() -> None:
+    alone = pod("alone", node="n1")
+    together = [pod(f"twin-{i}", node="n2") for i in range(2)]
+    assert deleted(actions(replicaset(2), alone, *together)) == ["twin-0"]
+
+
 def test_terminating_and_terminal_pods_are_not_counted() -> None:
     terminating = pod("going", node="n", metadata={"deletionTimestamp": NOW.isoformat()})
     terminal = pod("ended", phase="Failed")
