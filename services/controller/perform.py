@@ -144,7 +144,12 @@ class Performer:
         if action.manager:
             client = client.with_options(field_manager=action.manager)
         written = await client.patch(
-            type(action.obj), meta.name, tree, meta.namespace, subresource=action.subresource
+            type(action.obj),
+            meta.name,
+            tree,
+            meta.namespace,
+            subresource=action.subresource,
+            patch_type=PatchType.STRATEGIC if action.is_strategic else PatchType.MERGE,
         )
         record_write(written, False)
         self._log.debug(
@@ -164,23 +169,12 @@ class Performer:
             raise errors.Conflict(
                 f"{cached.namespace}/{cached.name} is deleted or terminating and cannot adopt"
             )
-        orphan = action.obj.metadata
         try:
-            adopted = await self._client.patch(
-                type(action.obj),
-                orphan.name,
-                adoption_patch(action),
-                orphan.namespace,
-                patch_type=PatchType.STRATEGIC,
-            )
+            await self._patch(adoption_patch(action), record_write)
         except errors.Invalid as error:
             if _is_too_late_to_adopt(error):
                 raise errors.Conflict(error.message) from error
             raise
-        record_write(adopted, False)
-        self._log.debug(
-            "adopted", kind=action.obj.resource.kind, namespace=orphan.namespace, name=orphan.name
-        )
 
     async def _batch(self, batch: Batch, record_write: RecordWrite) -> None:
         """Perform a batch; wait for the requests in flight, then raise one failure.

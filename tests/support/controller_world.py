@@ -247,7 +247,7 @@ class World(View):
             case Create(kind, tree):
                 self.create(kind, tree)
             case Adopt():
-                self._adopt(action)
+                self.perform(adoption_patch(action))
             case Delete(obj) | Patch(obj):
                 meta = obj.metadata
                 version = self._stored(obj)["metadata"]["resourceVersion"]
@@ -255,6 +255,8 @@ class World(View):
                     raise Conflict(meta.name)
                 if isinstance(action, Delete):
                     self.delete(type(obj), meta.name)
+                elif action.is_strategic:
+                    self._merge_metadata(action)
                 else:
                     is_status = action.subresource == "status"
                     self.edit(type(obj), meta.name, action.tree, status=is_status)
@@ -288,11 +290,12 @@ class World(View):
             raise Conflict(obj.metadata.name)
         return live
 
-    def _adopt(self, action: Adopt) -> None:
+    def _merge_metadata(self, action: Patch) -> None:
         """Raises Conflict for a second controller, or for a finalizer that comes too late."""
+        assert action.tree.keys() == {"metadata"}
         current = self._stored(action.obj)["metadata"]
         schema = scheme.load().types["meta.v1.ObjectMeta"]
-        merged = strategic_merge(schema, current, adoption_patch(action)["metadata"])
+        merged = strategic_merge(schema, current, action.tree["metadata"])
         controllers = [ref for ref in merged["ownerReferences"] if ref.get("controller")]
         adds_finalizer = set(merged.get("finalizers", ())) > set(current.get("finalizers", ()))
         if len(controllers) > 1 or (adds_finalizer and "deletionTimestamp" in current):

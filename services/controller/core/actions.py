@@ -77,6 +77,8 @@ class Patch:
     events: WriteEvents | None = None
     manager: str = ""
     """The field manager, if it is not the controller's."""
+    is_strategic: bool = False
+    """Whether it is a strategic merge patch, which merges lists instead of replacing them."""
 
 
 @dataclass(frozen=True, slots=True)

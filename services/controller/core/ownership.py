@@ -77,16 +77,13 @@ def without_finalizer(obj: Object, finalizer: str) -> Json:
     return {"finalizers": [name for name in obj.metadata.finalizers if name != finalizer]}
 
 
-def adoption_patch(adopt: Adopt) -> Json:
+def adoption_patch(adopt: Adopt) -> Patch:
     """Return the strategic merge patch of an adoption. Source: ownerRefControllerPatch.
 
     A resourceVersion would conflict with a new pod's binding. By the retry the pod may be Ready,
     and a ReplicaSet with one pod too many could delete an older pod instead.
     """
-    metadata: Json = {
-        "uid": adopt.obj.metadata.uid,
-        "ownerReferences": [controller_reference(adopt.owner)],
-    }
+    metadata: Json = {"ownerReferences": [controller_reference(adopt.owner)]}
     if adopt.finalizer:
         metadata["finalizers"] = [adopt.finalizer]
-    return {"metadata": metadata}
+    return Patch(adopt.obj, {"metadata": metadata}, is_versioned=False, is_strategic=True)
