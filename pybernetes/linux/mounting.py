@@ -3,7 +3,7 @@
 import ctypes
 import errno
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import NamedTuple
 
@@ -160,21 +160,27 @@ def copy_mount(
     return tree
 
 
-def put_mount(tree: int, target: str, *, check: Callable[[int], None] | None = None) -> None:
-    """Attach a mount returned by `copy_mount`, and close its descriptor.
-
-    `check` may refuse the target by raising. It gets a descriptor of the very file that will be
-    covered, which no symlink can redirect afterwards.
-    """
+@contextmanager
+def opened_mount_point(target: str) -> Iterator[int]:
+    """Yield a descriptor of the very file to cover, which no symlink can redirect afterwards."""
     mount_point = os.open(target, os.O_PATH | os.O_NOFOLLOW)
     try:
-        if check:
-            check(mount_point)
-        flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
-        result = libc.syscall(SYS_MOVE_MOUNT, tree, b"", mount_point, b"", flags)
-        checked(result, f"mounting on {target}")
+        yield mount_point
     finally:
         os.close(mount_point)
+
+
+def put_mount(tree: int, target: str) -> None:
+    """Attach a mount returned by `copy_mount`, and close its descriptor."""
+    with opened_mount_point(target) as mount_point:
+        put_mount_at(tree, mount_point, target)
+
+
+def put_mount_at(tree: int, mount_point: int, target: str) -> None:
+    """Like `put_mount`, on an opened mount point. `target` names it in an error."""
+    flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
+    result = libc.syscall(SYS_MOVE_MOUNT, tree, b"", mount_point, b"", flags)
+    checked(result, f"mounting on {target}")
     os.close(tree)
 
 

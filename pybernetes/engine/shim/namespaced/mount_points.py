@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.linux.file_systems import is_procfs
-from pybernetes.linux.mounting import MS, change, is_below, mount, put_mount
+from pybernetes.linux.mounting import MS, change, is_below, mount, opened_mount_point, put_mount_at
 
 from ...spec import StartError
 
@@ -33,14 +33,19 @@ runc also lists /proc/net/dev, but refuses it, because /proc/net is a symlink.
 
 
 def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> str:
-    """Attach a cloned mount, creating a missing target; return the target without symlinks."""
+    """Attach a cloned mount, creating a missing target; return the target without symlinks.
+
+    Raises StartError if the mount would cover the root or a part of /proc; OSError if it fails.
+    """
     target = os.path.realpath(target)
     if stat.S_ISDIR(os.fstat(clone).st_mode):
         create_directory(target, keep=keep)
     elif not os.path.lexists(target):
         create_directory(os.path.dirname(target), keep=keep)
         os.close(os.open(target, os.O_CREAT | os.O_WRONLY, FILE_MODE))
-    put_mount(clone, target, check=lambda mount_point: _protect_proc(clone, mount_point, target))
+    with opened_mount_point(target) as mount_point:
+        _protect_proc(clone, mount_point, target)
+        put_mount_at(clone, mount_point, target)
     return target
 
 
@@ -100,6 +105,8 @@ def _protect_proc(clone: int, mount_point: int, target: str) -> None:
     covered = os.fstat(mount_point)
     if _is_same_file(covered, "/"):
         raise StartError(f"mounting on {target}: it would cover the container's root")
+    # The device alone is not enough: until /proc is mounted, it has the device of the root.
+    # Nor is the type: a volume may hold another procfs.
     is_in_proc = is_procfs(mount_point) and covered.st_dev == os.stat("/proc").st_dev
     if not is_in_proc or any(_is_same_file(covered, path) for path in REPLACEABLE_IN_PROC):
         return
