@@ -1,10 +1,8 @@
 """The settings of this process that prctl(2) changes. All raise OSError."""
 
-import ctypes
-import os
 import signal
 
-from .libc import call, checked, libc
+from .libc import call, libc
 
 # Options, without their prefix PR_
 SET_PDEATHSIG = 1
@@ -16,17 +14,6 @@ SET_SECUREBITS = 28
 SET_NAME = 15
 SET_CHILD_SUBREAPER = 36
 SET_NO_NEW_PRIVS = 38
-
-SECCOMP_SET_MODE_FILTER = 1
-SYS_SECCOMP = {"x86_64": 317, "aarch64": 277, "riscv64": 277, "ppc64le": 358, "s390x": 348}
-INSTRUCTION_BYTES = 8
-"""The size of a BPF instruction (struct sock_filter)."""
-
-
-class _Filter(ctypes.Structure):
-    """A BPF program (struct sock_fprog)."""
-
-    _fields_ = (("length", ctypes.c_ushort), ("instructions", ctypes.c_char_p))
 
 
 def prctl(option: int, value: int = 1) -> int:
@@ -47,10 +34,3 @@ def die_with_parent() -> None:
 def adopt_orphans() -> None:
     """Make this process the parent of its orphaned descendants. gVisor's refusal is ignored."""
     libc.prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-
-
-def load_seccomp(code: bytes, flags: int = 0) -> None:
-    """Install a seccomp filter. This uses seccomp(2), because prctl(2) takes no flags."""
-    program = ctypes.byref(_Filter(length=len(code) // INSTRUCTION_BYTES, instructions=code))
-    number = SYS_SECCOMP[os.uname().machine]
-    checked(libc.syscall(number, SECCOMP_SET_MODE_FILTER, flags, program), "seccomp")

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from pybernetes.engine import seccomp, seccomp_default
 from pybernetes.engine.shim.traced import ptrace
-from pybernetes.linux import namespaces, prctl
+from pybernetes.linux import namespaces, seccomp_bpf
 from pybernetes.linux.capabilities import keep_after_exec
 from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
 from pybernetes.services.nodeagent.core.pods.security import Security
@@ -76,7 +76,7 @@ def _main(*command: str) -> None:
         profiles = [{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}]
         command = command[1:]
     for each in profiles:
-        prctl.load_seccomp(b64decode(seccomp.compiled(json.dumps(each), default).program))
+        seccomp_bpf.load(b64decode(seccomp.compiled(json.dumps(each), default).program))
     keep_after_exec(numbers(default))
     os.execvp(command[0], command)
 

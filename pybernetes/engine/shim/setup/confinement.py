@@ -8,7 +8,7 @@ import base64
 import os
 from collections.abc import Sequence
 
-from pybernetes.linux import capabilities, landlock, prctl
+from pybernetes.linux import capabilities, landlock, prctl, seccomp_bpf
 
 from ...spec import Spec, StartError
 from ..namespaced import host_secrets
@@ -104,4 +104,4 @@ def _seccomp_needs_privileges(spec: Spec) -> bool:
 
 def _load_seccomp(spec: Spec) -> None:
     if spec.seccomp:
-        prctl.load_seccomp(base64.b64decode(spec.seccomp), spec.seccomp_flags)
+        seccomp_bpf.load(base64.b64decode(spec.seccomp), spec.seccomp_flags)

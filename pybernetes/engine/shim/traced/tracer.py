@@ -17,7 +17,7 @@ import sys
 from contextlib import suppress
 from typing import NoReturn
 
-from pybernetes.linux import capabilities, namespaces, prctl
+from pybernetes.linux import capabilities, namespaces, prctl, seccomp_bpf
 from pybernetes.linux.pids import exit_descriptor
 
 from ...spec import Spec, StartError
@@ -92,7 +92,7 @@ def _become_tracee(handlers: Handlers, *, entered_pid: int | None = None) -> Non
     os.read(ready_reader, 1)
     os.close(ready_reader)
     prctl.prctl(prctl.SET_NO_NEW_PRIVS)  # which loading a filter requires
-    prctl.load_seccomp(compile_filter(handlers))
+    seccomp_bpf.load(compile_filter(handlers))
 
 
 def _fork_below_relay() -> int:

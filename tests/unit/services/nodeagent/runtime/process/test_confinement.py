@@ -15,7 +15,7 @@ from pybernetes.engine.seccomp import LIBRARY, MACHINES, compiled
 from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import IDS_PER_NAMESPACE
 from pybernetes.engine.stopping import number_of
-from pybernetes.linux.prctl import SYS_SECCOMP
+from pybernetes.linux.seccomp_bpf import SYS_SECCOMP
 from pybernetes.services.nodeagent.core.pods.capabilities import (
     DEFAULT,
     NAMES,
@@ -126,10 +126,10 @@ def test_seccomp_default_applies_to_containers_that_name_no_profile(
 
 UNDER_PROFILE = """
 import base64, ctypes, os, sys
-from pybernetes.linux import prctl
+from pybernetes.linux import prctl, seccomp_bpf
 libc = ctypes.CDLL(None, use_errno=True)
 prctl.prctl(prctl.SET_NO_NEW_PRIVS)
-prctl.load_seccomp(base64.b64decode(sys.argv[1]))
+seccomp_bpf.load(base64.b64decode(sys.argv[1]))
 for call in sys.argv[2:]:
     result = libc.syscall(*map(int, call.split()))
     os.write(1, b"%d " % (ctypes.get_errno() if result < 0 else 0))
