@@ -5,7 +5,16 @@ import os
 
 from .libc import call, checked, libc
 
+BCACHEFS = 0xCA451A4E
+BTRFS = 0x9123683E
+EXT4 = 0xEF53
+F2FS = 0xF2F52010
+OVERLAYFS = 0x794C7630
 PROCFS = 0x9FA0
+TMPFS = 0x01021994
+XFS = 0x58465342
+ZFS = 0x2FC12FC1
+
 STATFS_WORDS = 64
 """Room for a struct statfs. On all supported machines, its first 32-bit word is the type."""
 

@@ -14,17 +14,16 @@ from ..host import user_namespace
 VARIABLE = "PYBERNETES_IMAGE_STORE"
 PRIVATE = "private"
 """The value of VARIABLE that keeps a new cluster's layers in its data directory."""
-OVERLAYFS = 0x794C7630
 LAYER_FILE_SYSTEMS = (
-    0xEF53,  # ext4
-    0x58465342,  # XFS
-    0x9123683E,  # Btrfs
-    0x2FC12FC1,  # ZFS
-    0xF2F52010,  # F2FS
-    0xCA451A4E,  # bcachefs
-    0x01021994,  # tmpfs
+    file_systems.EXT4,
+    file_systems.XFS,
+    file_systems.BTRFS,
+    file_systems.ZFS,
+    file_systems.F2FS,
+    file_systems.BCACHEFS,
+    file_systems.TMPFS,
 )
-"""The types that can hold layers, and that only this machine mounts. Source: statfs(2)."""
+"""The types that can hold layers, and that only this machine mounts."""
 FREE_BYTES_MIN = 10 * 10**9
 """The free space that a store needs on another disk than its cluster's.
 
@@ -104,4 +103,4 @@ def nearest_existing(path: Path) -> Path:
 
 def is_local(path: Path) -> bool:
     """Return whether a path is on one of the usual file systems that no other machine serves."""
-    return file_systems.type_of(path) in (*LAYER_FILE_SYSTEMS, OVERLAYFS)
+    return file_systems.type_of(path) in (*LAYER_FILE_SYSTEMS, file_systems.OVERLAYFS)
