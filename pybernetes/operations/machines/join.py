@@ -236,6 +236,8 @@ def _install(
         first_subnet=reply.subnet,
         stores=0 if installed.etcd_servers else spec.stores,
     )
+    if _is_new(spec) and reply.transport:  # 0.4.0 sends none
+        spec = replace(spec, transport=reply.transport)
     if reply.store_peers:
         spec = replace(spec, store_peers=",".join(reply.store_peers))
         store_data.allow_first_start(spec)

@@ -182,7 +182,9 @@ class Service(MachinesServicer):
         machines = await self._admit(id, requested, is_node=is_node)
         machine = machines[id]
         log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
-        reply = pb.JoinReply(subnet=machine.subnet, servers=self._servers_of(machines))
+        reply = pb.JoinReply(
+            subnet=machine.subnet, servers=self._servers_of(machines), transport=spec.transport
+        )
         settings = control_plane_files.settings_of(spec, control_plane_files.WORKER_SETTINGS)
         if not machine.is_control_plane:
             await joining.authorize_proxy(client, id, can_renew=False)

@@ -164,10 +164,15 @@ class JoinReply(_message.Message):
     FILES_FIELD_NUMBER: _builtins.int
     STORE_PEERS_FIELD_NUMBER: _builtins.int
     SERVERS_FIELD_NUMBER: _builtins.int
+    TRANSPORT_FIELD_NUMBER: _builtins.int
     subnet: _builtins.int
     """The /24 of the pod network that it gets."""
     settings: _builtins.bytes
     """Cluster-wide fields of cluster.json, as a JSON object."""
+    transport: _builtins.str
+    """The gRPC implementation for a new machine's services. It is not among the settings, because
+    0.4.0 refuses a setting that it does not know.
+    """
     @_builtins.property
     def environment(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The next two are set only for a valid control-plane token, or a control-plane machine's client
@@ -193,10 +198,11 @@ class JoinReply(_message.Message):
         files: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         store_peers: _abc.Iterable[_builtins.str] | None = ...,
         servers: _abc.Iterable[Global___Server] | None = ...,
+        transport: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["environment", b"environment", "files", b"files", "servers", b"servers", "settings", b"settings", "store_peers", b"store_peers", "subnet", b"subnet"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["environment", b"environment", "files", b"files", "servers", b"servers", "settings", b"settings", "store_peers", b"store_peers", "subnet", b"subnet", "transport", b"transport"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

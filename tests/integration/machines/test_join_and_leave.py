@@ -150,9 +150,10 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab):
 
 
 def test_a_reinstalled_worker_joins_once_its_node_is_deleted_on_grpcio(lab):
-    lab.env["PYBERNETES_TRANSPORT"] = "grpcio"
     server, worker = lab.add("server"), lab.add("worker")
-    form_cluster([server], [worker], "--kubernetes-version=1.32")
+    form_cluster([server], [worker], "--kubernetes-version=1.32", "--transport=grpcio")
+    assert worker.spec.transport == "grpcio"
+    lab.env["PYBERNETES_TRANSPORT"] = "grpcio"  # from here on, also for the commands
     until(
         lambda: [each.awaits_node for each in roster.saved_copy(server.spec).values()], [False] * 2
     )
