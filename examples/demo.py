@@ -25,7 +25,6 @@ import yaml
 from pybernetes.cluster import control, plan
 from pybernetes.cluster.host_isolation import is_traced, namespace_restriction
 from pybernetes.cluster.spec import ClusterSpec, load
-from pybernetes.component.rpc import transports
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.operations import faults
@@ -256,7 +255,6 @@ def local_cluster(kubeconfig: Path) -> ClusterSpec | None:
 
 async def store_leader(spec: ClusterSpec) -> str:
     """Return the process name of the store's leader, once there is one."""
-    os.environ.setdefault(transports.VARIABLE, spec.transport)  # ngh2 may not be installed
     names = {peer: name for name, peer in plan.initial_cluster(spec).items()}
     async with store_members.connect(spec) as members:
         assert members is not None

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from pybernetes.cluster import data_dirs, hints, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.rpc.transports import VARIABLE, Pair, chosen_pair
+from pybernetes.component.rpc.transports import requested_pair
 
 from .parser import Parser
 
@@ -147,7 +147,7 @@ def _is_running(directory: Path) -> bool:
 
 
 def existing(arguments: argparse.Namespace) -> ClusterSpec:
-    """Return the selected cluster, and use its transport. Raises ClusterError."""
+    """Return the selected cluster. Raises ClusterError."""
     directory = data_dir(arguments)
     spec = data_dirs.cluster_in(directory)
     if spec is None:
@@ -155,10 +155,8 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
             f"there is no cluster in {directory}; create one with `pybernetes up`"
             + other_users_cluster(arguments)
         )
-    if spec.transport != Pair.H2:  # also for this process's calls: ngh2 may not be installed
-        os.environ.setdefault(VARIABLE, spec.transport)
     try:
-        chosen_pair()
+        requested_pair()
     except ValueError as error:
         raise ClusterError(str(error)) from error
     return spec

@@ -15,7 +15,6 @@ from typing import Any, NoReturn
 
 from pybernetes.cluster import data_dirs, hints, kubeconfig, preflight, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
-from pybernetes.component.rpc.transports import VARIABLE, Pair
 from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import durations, releases
 from pybernetes.operations import activity, status
@@ -193,8 +192,6 @@ def _existing(arguments: Arguments) -> ClusterSpec:
     spec = load(cluster.directory) if cluster else None
     if spec is None:
         raise ClusterError(f'no nodes found for cluster "{name}"')
-    if spec.transport != Pair.H2:
-        os.environ.setdefault(VARIABLE, spec.transport)
     for flag, reason in (
         ("internal", "there is no Docker network, so the address is the host's"),
         ("nodes", "all nodes share their images"),

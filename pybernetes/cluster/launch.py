@@ -22,7 +22,7 @@ from .programs import MODULES
 from .spec import ClusterError, ClusterSpec
 
 FILE = "launch.json"
-PREFIXES = (VARIABLE, *map(environment_prefix, MODULES))
+PREFIXES = tuple(map(environment_prefix, MODULES))
 """The prefixes of the environment variables that configure services."""
 
 
@@ -95,12 +95,11 @@ def read(spec: ClusterSpec) -> Launch:
     """Return the record; an empty one if there is none. Raises ClusterError."""
     try:
         content = orjson.loads((spec.run / FILE).read_bytes())
-        return Launch(
-            content["code"], content["settings"], content["owner"], content["owner_start_time"]
-        )
+        settings = settings_of(dict(content["settings"]))  # 0.4.0 also recorded the transport
+        return Launch(content["code"], settings, content["owner"], content["owner_start_time"])
     except FileNotFoundError:
         return Launch()
-    except (orjson.JSONDecodeError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError) as error:
         raise ClusterError(
             f"{spec.run / FILE} is damaged; run `pybernetes down`, then `pybernetes up` with your"
             " settings"
@@ -128,9 +127,11 @@ def forget(spec: ClusterSpec) -> None:
 def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None:
     """Raise ClusterError for a variable that differs from that of the running services."""
     launch = read(spec)
-    for name, value in settings_of(environ).items():
-        if launch.code and launch.settings.get(name, "") != value:
-            detail = "with another value" if name in launch.settings else "without it"
+    running = {**launch.settings, VARIABLE: spec.transport}
+    requested = {**settings_of(environ), VARIABLE: environ.get(VARIABLE) or spec.transport}
+    for name, value in requested.items():
+        if launch.code and running.get(name, "") != value:
+            detail = "with another value" if name in running else "without it"
             raise ClusterError(
                 f"{name}: this cluster is running {detail}; run `pybernetes down`, then"
                 " `pybernetes up` with this variable"

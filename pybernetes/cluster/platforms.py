@@ -7,6 +7,9 @@ from pybernetes.linux import IS_LINUX
 
 from .spec import HOST, ClusterError, ClusterSpec
 
+NEW_CLUSTER_TRANSPORT = "h2"
+"""The transport of a new cluster, unless a flag or the environment selects one."""
+
 
 def require_linux(what: str, alternative: str = "") -> None:
     """Raise ClusterError on any other system."""

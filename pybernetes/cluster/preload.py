@@ -4,6 +4,7 @@ Each round of loading after a fork costs 2 to 3 MiB, because it writes to shared
 """
 
 import importlib
+import pkgutil
 import ssl
 from collections.abc import Iterable
 from contextlib import suppress
@@ -12,7 +13,8 @@ from pathlib import Path
 import msgspec
 
 from pybernetes import transport
-from pybernetes.component.rpc.transports import Pair, chosen_pair
+from pybernetes.component import rpc
+from pybernetes.component.rpc.transports import Pair, chosen_pair, has_ngh2
 from pybernetes.linux import IS_LINUX
 from pybernetes.machinery import release_table
 
@@ -23,8 +25,10 @@ def load(names: Iterable[str]) -> None:
     """Import the modules that these programs need, so that forks share them."""
     if not IS_LINUX:  # see `forks.run_as`
         return
-    if chosen_pair() is Pair.H2:
+    if has_ngh2():
         transport.load()
+    if chosen_pair() is Pair.GRPCIO:
+        _load_grpcio_modules()
     for program in names:
         programs.load(program)
         if program == "pybernetes-apiserver":
@@ -34,6 +38,13 @@ def load(names: Iterable[str]) -> None:
     for kind in msgspec.Struct.__subclasses__():
         if hasattr(kind, "resource"):
             msgspec.json.Decoder(kind)  # msgspec caches the decoding tables on the type
+
+
+def _load_grpcio_modules() -> None:
+    """Importing is safe before a fork: grpcio starts threads with its first channel or server."""
+    for module in pkgutil.iter_modules(rpc.__path__):
+        if module.name.startswith("grpcio_"):
+            importlib.import_module(f"{rpc.__name__}.{module.name}")
 
 
 def prepare_fork(ca: Path) -> None:

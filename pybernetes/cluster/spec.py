@@ -126,7 +126,7 @@ class ClusterSpec:
     certificate_lifetime: str = "8760h"
     """How long each certificate is valid, as a Go duration."""
     transport: str = "h2"
-    """The gRPC implementation of its services."""
+    """The gRPC implementation of its services. This default is for files that lack the key."""
     context: str = CONTEXT
     """Name of the context, cluster and user in its kubeconfig."""
     kind_nodes: list[dict[str, Any]] = field(default_factory=list)

@@ -44,7 +44,7 @@ from pybernetes.cluster.spec import (
 )
 from pybernetes.cluster.validation import validate
 from pybernetes.component import code_version
-from pybernetes.component.rpc.transports import VARIABLE, Pair, chosen_pair
+from pybernetes.component.rpc.transports import VARIABLE, requested_pair
 from pybernetes.linux.process_title import set_process_title
 
 from . import external_etcd, resizing
@@ -124,8 +124,6 @@ def bring_up(
         _kill_outdated(saved, supervisor)
         saved, supervisor = _start(saved, saved, {}, owner)
         spec = replace(spec, ports=saved.ports, transport=saved.transport)
-    if spec.transport != Pair.H2:  # for the calls of resizing
-        os.environ[VARIABLE] = spec.transport
     running = saved.nodes if spec.max_nodes else control.nodes(spec, timeout_s)
     if spec.nodes != running or size:
         spec = resizing.resize(spec, running, supervisor)
@@ -213,7 +211,13 @@ def _desired_spec(
 ) -> ClusterSpec:
     has_networks = preflight.is_privileged() and overrides.get("runtime") != "fake"
     context = data_dirs.context_of(directory)
-    defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
+    defaults = ClusterSpec(
+        data_dir=directory,
+        name=name,
+        context=context,
+        privileged=has_networks,
+        transport=platforms.NEW_CLUSTER_TRANSPORT,
+    )
     spec = reconcile(saved, replace(defaults, **overrides), frozenset(overrides))
     if saved is None and spec.etcd_servers and "stores" not in overrides:
         spec = replace(spec, stores=0)
@@ -261,13 +265,7 @@ def prepare(
     spec = _with_transport(_with_saved_variables(preflight.with_node_groups(spec)), overrides)
     spec = platforms.adapted(spec)  # the environment may have chosen the transport
     if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
-        settings = launch.settings_of(os.environ)
-        spec = replace(
-            spec,
-            environment={
-                variable: settings[variable] for variable in settings if variable != VARIABLE
-            },
-        )
+        spec = replace(spec, environment=launch.settings_of(os.environ))
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
         store_data.check(spec)
@@ -316,15 +314,14 @@ def _with_saved_variables(spec: ClusterSpec) -> ClusterSpec:
 
 
 def _with_transport(spec: ClusterSpec, overrides: Mapping[str, Any]) -> ClusterSpec:
-    """Choose the transport by flag, environment or cluster.json, in this order, and export it."""
-    if "transport" not in overrides and VARIABLE in os.environ:
-        try:
-            return replace(spec, transport=chosen_pair().value)
-        except ValueError as error:
-            raise ClusterError(str(error)) from error
-    if os.environ.get(VARIABLE, Pair.H2) != spec.transport:
-        os.environ[VARIABLE] = spec.transport
-    return spec
+    """Choose the transport by flag, environment or cluster.json, in this order."""
+    try:
+        requested = requested_pair()
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
+    if requested is None or "transport" in overrides:
+        return spec
+    return replace(spec, transport=requested.value)
 
 
 def _take_over(spec: ClusterSpec) -> list[str]:
@@ -378,6 +375,7 @@ def supervise(
 
     `sockets` are its control socket and the reservations from `prepare`.
     """
+    os.environ[VARIABLE] = spec.transport  # this process is the supervisor: its services inherit it
     try:
         issuing = certificates.Issuing(spec)
     except BlockingIOError:

@@ -12,6 +12,7 @@ import sys
 import threading
 import warnings
 from collections.abc import Iterator
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,14 @@ from typing import Any
 import pytest
 
 OPERATOR = [sys.executable, str(Path(__file__).resolve().with_name("lamp_operator.py")), "none"]
+
+
+def has_grpcio_threads() -> bool:
+    for name in Path("/proc/self/task").glob("*/comm"):
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has exited
+            if name.read_text() == "event_engine\n":
+                return True
+    return False
 
 
 def state() -> dict[str, object]:
@@ -40,6 +49,7 @@ def state() -> dict[str, object]:
         "hooks": (sys.excepthook, sys.unraisablehook, threading.excepthook),
         "interpreter": (sys.getrecursionlimit(), sys.getswitchinterval()),
         "name and umask": [each for each in status if each.startswith(("Name", "Umask"))],
+        "grpcio threads": has_grpcio_threads(),
         "directory": Path.cwd(),
     }
 

@@ -1,7 +1,14 @@
-"""Selects this process's gRPC implementation: our own on HTTP/2, or grpc.aio."""
+"""Selects this process's gRPC implementation: our own on HTTP/2, or grpc.aio.
+
+A cluster's services use its `spec.transport`: the supervisor sets the variable for them. Every
+other process prefers h2, because grpcio's threads make `fork` unsafe, and its core writes to the
+terminal.
+"""
 
 import os
 from enum import StrEnum
+from functools import cache
+from importlib import import_module
 
 VARIABLE = "PYBERNETES_TRANSPORT"
 
@@ -12,12 +19,34 @@ class Pair(StrEnum):
     H2 = "h2"
     """`pybernetes.transport`, at a twentieth of grpc.aio's cost."""
     GRPCIO = "grpcio"
-    """grpc.aio, the reference implementation in differential tests."""
+    """grpc.aio, which needs no ngh2."""
+
+
+@cache
+def has_ngh2() -> bool:
+    """Return whether ngh2, which our HTTP/2 needs, can be imported."""
+    try:
+        import_module("ngh2")
+    except ImportError:
+        return False
+    return True
 
 
 def chosen_pair() -> Pair:
+    """Return the implementation of this process. Raises ValueError as `requested_pair` does."""
+    return requested_pair() or default_pair()
+
+
+def default_pair() -> Pair:
+    """Return the implementation of a process whose environment selects none."""
+    return Pair.H2 if has_ngh2() else Pair.GRPCIO
+
+
+def requested_pair() -> Pair | None:
     """Return the implementation that the environment selects. Raises ValueError if unknown."""
-    text = os.environ.get(VARIABLE, Pair.H2)
+    text = os.environ.get(VARIABLE)
+    if not text:
+        return None
     try:
         return Pair(text)
     except ValueError:

@@ -1,7 +1,6 @@
 """`pybernetes restore`: checks an archive and the machine, then replaces the data directory."""
 
 import asyncio
-import os
 import secrets
 import shutil
 from collections.abc import Mapping
@@ -15,7 +14,6 @@ from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, lo
 from pybernetes.cluster.validation import validate
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import environment_prefix
-from pybernetes.component.rpc.transports import VARIABLE
 from pybernetes.linux.files import sync_directory
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.primitives.dataclass import dataclass
@@ -220,7 +218,6 @@ def _write(
 ) -> ClusterSpec:
     earlier = progress.read(spec.data_dir) or Progress(secrets.token_hex(16), request.location)
     if spec.etcd_servers:
-        os.environ.setdefault(VARIABLE, spec.transport)  # ngh2 may not be installed
         asyncio.run(_load_etcd(spec, shared, backup, earlier))
     run = Progress(earlier.id, request.location, is_replacing=True, is_drill=request.is_drill)
     progress.write(spec.data_dir, run)

@@ -83,7 +83,7 @@ def test_the_pytest_plugin_uses_the_cluster(
 ) -> None:
     test = tmp_path / "test_mine.py"
     test.write_text("def test_no_pods(pyb):\n    assert pyb.list('pods') == []\n")
-    env = {**without_ngh2, VARIABLE: "grpcio", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    env = {**without_ngh2, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     flags = ("-ppybernetes.pytest.plugin", f"--pyb-kubeconfig={transport_cluster.kubeconfig}")
     assert "1 passed" in run(sys.executable, "-m", "pytest", *flags, test, env=env)
 

@@ -93,8 +93,7 @@ def test_polling_the_status_leaks_no_descriptors(shared):
 def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_path):
     cluster = LocalCluster(tmp_path / "c", runtime="fake")
     settings = {"PYBERNETES_NODEAGENT_REGISTER_NODE": "false"}  # so `up` waits until the kill
-    settings["PYBERNETES_TRANSPORT"] = "grpcio"
-    env = {**os.environ, **settings}
+    env = {**os.environ, **settings, "PYBERNETES_TRANSPORT": "grpcio"}
     try:
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         with subprocess.Popen(cluster.up_command, env=env, **pipes) as up:
