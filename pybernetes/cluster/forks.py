@@ -14,6 +14,8 @@ from pybernetes import own_process
 from pybernetes.component import crashes
 from pybernetes.linux import IS_LINUX
 
+from .errors import ClusterError
+
 TOO_MANY = "cannot fork: too many processes; see `ulimit -u`"
 """The message for a BlockingIOError from `fork`."""
 VARIABLE = "PYBERNETES_FORK"
@@ -51,6 +53,34 @@ def _run_and_exit(main: Callable[[], int]) -> NoReturn:
 def wait(pid: int) -> int:
     """Wait for a child to exit; return its exit code, or the negated signal that killed it."""
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+
+def check_in_fork(check: Callable[[], None]) -> None:
+    """Run a check that may start grpcio's threads, so that this process can still fork services.
+
+    Raises the check's ClusterError.
+    """
+    if not IS_LINUX:  # services start in new interpreters
+        check()
+        return
+    read_end, write_end = os.pipe()
+
+    def main() -> int:
+        try:
+            check()
+        except (ClusterError, OSError, KeyboardInterrupt) as error:
+            os.write(write_end, str(error).encode())
+            return 1
+        return 0
+
+    with open(read_end, "rb") as pipe:
+        try:
+            pid = fork(main)
+        finally:
+            os.close(write_end)
+        message = pipe.read().decode()
+    if code := wait(pid):
+        raise ClusterError(message or f"a check failed: {describe_exit(code)}")
 
 
 def describe_exit(code: int) -> str:

@@ -116,7 +116,7 @@ def bring_up(
     launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)
     if is_resized and not force:
-        node_sizes.require_fit(spec)
+        forks.check_in_fork(partial(node_sizes.require_fit, spec))
     if overrides.keys() & BACKUP_SCHEDULE:
         saved = _change_backups(saved, overrides, supervisor)
     external_etcd.install(spec, etcd_content)
@@ -158,7 +158,7 @@ def require_spare_member(spec: ClusterSpec) -> None:
     if spec.machine and run_dir.pid_of(spec.run, "store-1"):
         from .machines import quorum
 
-        quorum.require_spare_member(spec)
+        forks.check_in_fork(partial(quorum.require_spare_member, spec))
 
 
 def _kill_outdated(spec: ClusterSpec, supervisor: int) -> None:
