@@ -29,6 +29,15 @@ def disable_grpc_fork_handlers() -> None:
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
 
 
+def configure_grpcio_for_service() -> None:
+    """Call this before grpcio creates its first channel or server."""
+    disable_grpc_fork_handlers()
+    # Otherwise its core writes a line in its own format for every failed TLS handshake.
+    os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
+    # Resolve names with getaddrinfo, as h2 does. The default, c-ares, loads no NSS modules.
+    os.environ.setdefault("GRPC_DNS_RESOLVER", "native")
+
+
 def command(module: str) -> tuple[str, ...]:
     """Return the command that runs one of our modules as a program."""
     return sys.executable, "-P", "-m", "pybernetes.launcher", module

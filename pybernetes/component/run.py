@@ -92,7 +92,7 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
 
 def run_with(program: str, settings: C, start: Start[C]) -> int:
     """Like `run`, with settings that are already parsed."""
-    own_process.disable_grpc_fork_handlers()
+    own_process.configure_grpcio_for_service()
     raise_descriptor_limit(DESCRIPTORS)
     logs.configure(program)
     log = logs.get_logger("run")
