@@ -274,3 +274,11 @@ async def test_a_probe_has_no_result_while_the_agent_is_out_of_descriptors(actio
             await probe(tree)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+async def test_grpc_probe_fails_alike_on_both_transports(monkeypatch: pytest.MonkeyPatch) -> None:
+    action = {"grpc": {"port": free_port()}}
+    monkeypatch.setenv("PYBERNETES_TRANSPORT", "h2")
+    on_h2 = await probe(action)
+    monkeypatch.setenv("PYBERNETES_TRANSPORT", "grpcio")
+    assert await probe(action) == on_h2
