@@ -13,7 +13,7 @@ SLOWDOWN = 3
 
 @pytest.mark.core
 def test_invariants_hold_under_chaos(tmp_path):
-    result = run(Plan(seed=12, seconds=12, slowdown=SLOWDOWN), tmp_path, print)
+    result = run(Plan(seed=12, seconds=12, transport="grpcio", slowdown=SLOWDOWN), tmp_path, print)
     assert violations(result.history) == {}
     assert {each.fault.kind for each in result.outcomes} == {*KINDS, *Plan().reboots}
     assert "kill supervisor" in {each.fault.label for each in result.outcomes}
@@ -21,8 +21,9 @@ def test_invariants_hold_under_chaos(tmp_path):
     assert result.history.entries
 
 
-def test_invariants_hold_under_chaos_on_grpcio(tmp_path):
-    plan = Plan(seed=12, seconds=5, transport="grpcio", reboots=(), slowdown=SLOWDOWN)
+@pytest.mark.core
+def test_invariants_hold_under_chaos_on_h2(tmp_path):
+    plan = Plan(seed=12, seconds=5, transport="h2", reboots=(), slowdown=SLOWDOWN)
     result = run(plan, tmp_path, print)
     assert violations(result.history) == {}
     assert result.outcomes
