@@ -19,8 +19,11 @@ export PYTHONDONTWRITEBYTECODE :=
 STORES ?=
 NODES ?= 2
 RUNTIME ?= auto
-# Empty: h2 for a new cluster, otherwise what the cluster had.
+# Empty: the default of `pybernetes up` for a new cluster, otherwise what the cluster had.
 TRANSPORT ?=
+NEW_CLUSTER_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms; print(platforms.NEW_CLUSTER_TRANSPORT)')
+# For a command that starts services by hand, which would otherwise use h2.
+WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(NEW_CLUSTER_TRANSPORT))
 # Empty: host for a new cluster, otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
 SEEDS ?= 1-10
@@ -180,8 +183,8 @@ chaos: setup  ## kill, freeze and reboot a cluster under load (SEED=1 or 1-30 SE
 	$(BIN)/python -m tests.support$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
 		$(if $(MACHINES),--machines $(MACHINES) --store $(STORE))
 
-robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd)
-	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
+robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd TRANSPORT=h2|grpcio)
+	$(WITH_TRANSPORT) $(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
 
 soak: RUNTIME = process
 soak: clients  ## check a cluster for crashes and leaks under a mixed workload (MINUTES=10 RUNTIME=process|docker)
@@ -239,13 +242,13 @@ bench-ratios: clients  ## measure and rewrite every figure of docs/performance.m
 	$(BENCH)copies.py
 	$(BENCH)idle.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)scale.py --nodes 5000 --pods 10000
-	$(BENCH)restart.py --objects 100000 --kube-apiserver '$(KUBE_APISERVER)'
+	$(WITH_TRANSPORT) $(BENCH)restart.py --objects 100000 --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)machines.py --only memory vxlan failover --kills 3
 	$(MAKE) bench-api
-	$(BENCH)kube_apiserver.py --worker-cost --rounds 5
-	$(BENCH)kube_scheduler.py --only plain --pods 2000 --rounds 3
-	$(BENCH)controllers.py --only job,idle
-	$(BENCH)store.py --only put --quick --rounds 3
+	$(WITH_TRANSPORT) $(BENCH)kube_apiserver.py --worker-cost --rounds 5
+	$(WITH_TRANSPORT) $(BENCH)kube_scheduler.py --only plain --pods 2000 --rounds 3
+	$(WITH_TRANSPORT) $(BENCH)controllers.py --only job,idle
+	$(WITH_TRANSPORT) $(BENCH)store.py --only put --quick --rounds 3
 	$(BENCH)transport.py
 	$(BENCH)proxy.py bulk connections dns --rounds 3
 	$(BENCH)ingress.py --rounds 3
@@ -262,8 +265,8 @@ endif
 bench-chart: setup  ## write the tables and the chart of docs/performance.md from docs/results.json
 	$(BIN)/python tests/benchmarks/results_page.py
 
-bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE WORKERS=N, 3 minutes)
-	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)' $(WORKERS:%=--workers %)
+bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE WORKERS=N TRANSPORT=h2|grpcio, 3 minutes)
+	$(WITH_TRANSPORT) $(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)' $(WORKERS:%=--workers %)
 
 bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS and Traefik (as root)
 	for it in proxy ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
@@ -284,8 +287,8 @@ bench-testing: setup  ## measure `pybernetes explore` on the example, and tests 
 mixin-queries: setup  ## list the empty dashboard queries of kubernetes-mixin (KUBE_PROMETHEUS=DIR, as root)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tools/mixin_queries.py '$(KUBE_PROMETHEUS)'
 
-bench-store: setup  ## compare the store with etcd
-	$(BIN)/python tests/benchmarks/bench_store.py
+bench-store: setup  ## compare the store with etcd (TRANSPORT=h2|grpcio)
+	$(WITH_TRANSPORT) $(BIN)/python tests/benchmarks/bench_store.py
 
 clean: $(PROGRAM)  ## stop the cluster and remove its data
 	$(BIN)/pybernetes down --purge

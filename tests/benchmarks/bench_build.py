@@ -185,7 +185,7 @@ def main() -> None:
         turns = [[measure(prepared, is_peer=x) for x in (False, True)] for _ in range(rounds)]
     for at, title in enumerate((FIRST, EDIT, *PARTS)):
         ours, theirs = ([each[side][at] for each in turns] for side in (0, 1))
-        record(title, "s", ours, theirs, peer=peer)
+        record(title, "s", ours, theirs, peer=peer, transport="")
 
 
 if __name__ == "__main__":

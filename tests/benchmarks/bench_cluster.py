@@ -20,7 +20,7 @@ from bench_machines import MIB, PAGE_BYTES, resident_pages
 
 from pybernetes.cluster import control, run_dir
 from pybernetes.component.supervision import STABLE_AFTER_S
-from tests.benchmarks.results import record
+from tests.benchmarks.results import record_cluster
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, running
 
@@ -66,9 +66,9 @@ def first_starts(title: str, clusters: list[LocalCluster]) -> None:
             if os.geteuid() == 0:
                 time.sleep(IDLE_S)
                 memory.append(physical_mib(cluster))
-    record(f"first start, {title}", "s", starts)
+    record_cluster(f"first start, {title}", "s", starts)
     if memory:
-        record(f"idle memory, {title}", "MiB", memory)
+        record_cluster(f"idle memory, {title}", "MiB", memory)
 
 
 def physical_mib(cluster: LocalCluster) -> float:
@@ -84,17 +84,17 @@ def measure(title: str, cluster: LocalCluster) -> None:
     for _ in range(STARTS):
         starts.append(duration_s(cluster.up))
         stops.append(duration_s(cluster.down))
-    record(f"later start, {title}", "s", starts[1:])
-    record(f"stop, {title}", "s", stops)
+    record_cluster(f"later start, {title}", "s", starts[1:])
+    record_cluster(f"stop, {title}", "s", stops)
     with running(cluster):
         for name in ("store-1", "apiserver", "controller"):
             restarts = [restart_s(cluster, name) for _ in range(KILLS)]
-            record(f"restart of a killed {name}, {title}", "s", restarts)
+            record_cluster(f"restart of a killed {name}, {title}", "s", restarts)
         memory = cluster.memory_mib()
         summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
         print(f"{title}: PSS in MiB: {summary}; in all {sum(memory.values()):.0f}")
         one_by_one = [start_latency_s(cluster, f"one-{i}") * 1e3 for i in range(PODS)]
-        record(f"pod start, {title}", "ms", one_by_one)
+        record_cluster(f"pod start, {title}", "ms", one_by_one)
         cluster.kubectl("delete", "pods", "--all", "--wait=false")
         settles = asyncio.run(settle_s(cluster))
         print(

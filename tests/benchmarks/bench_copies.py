@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from threading import Event
 
-from results import record
+from results import record_cluster
 
 from tests.support import interpreter
 from tests.support.local_cluster import memory_mib
@@ -60,7 +60,9 @@ def compare(user: RootlessUser, images: list[Path], file: Path, rounds: int) -> 
                 )
                 copies_s.append(copy_s(one, file))
                 installs_s.append(install_s(other, images))
-        record(f"copy: first query, {store}", "s", copies_s, installs_s, peer="install and seed")
+        record_cluster(
+            f"copy: first query, {store}", "s", copies_s, installs_s, peer="install and seed"
+        )
 
 
 def user_memory_mib(user: RootlessUser) -> float:
@@ -87,7 +89,7 @@ def peak_memory(user: RootlessUser, title: str) -> Iterator[None]:
             yield
         finally:
             is_done.set()
-    record(title, "MiB", [peak.result() - before_mib])
+    record_cluster(title, "MiB", [peak.result() - before_mib])
 
 
 def in_volume(cluster: PreparedCluster, script: str) -> str:
@@ -97,7 +99,7 @@ def in_volume(cluster: PreparedCluster, script: str) -> str:
 def stream(user: RootlessUser, cluster: PreparedCluster, size: str) -> None:
     save = ("save", "streamed.tar", f"--name={cluster.name}")
     volume_gb = int(in_volume(cluster, "busybox du -sk .").split()[0]) * 1024 / 1e9
-    record(f"copy: volume size, {size}", "GB", [volume_gb])
+    record_cluster(f"copy: volume size, {size}", "GB", [volume_gb])
     with peak_memory(user, f"copy: peak memory of save, {size}"):
         user.run(*save)
     with ExitStack() as stack, peak_memory(user, f"copy: peak memory of up --from, {size}"):
@@ -107,7 +109,7 @@ def stream(user: RootlessUser, cluster: PreparedCluster, size: str) -> None:
         saved_s = time.monotonic()
         until(lambda: acknowledged_s[-1] > saved_s)
     pause_s = max(after - before for before, after in itertools.pairwise(acknowledged_s))
-    record(f"copy: pause of writes, {size}", "s/GB", [pause_s / volume_gb])
+    record_cluster(f"copy: pause of writes, {size}", "s/GB", [pause_s / volume_gb])
 
 
 def main() -> None:

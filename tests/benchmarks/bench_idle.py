@@ -26,7 +26,7 @@ from control_plane import ControlPlane
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.plan import HEARTBEAT_S
 from pybernetes.machinery import timestamps
-from tests.benchmarks.results import record, version
+from tests.benchmarks.results import record_cluster, version
 from tests.support import interpreter
 from tests.support.api_session import MERGE
 from tests.support.local_cluster import LocalCluster, running
@@ -169,7 +169,7 @@ def main() -> None:
         assert_ready(cluster.kubectl_json("get", "deployments"))
         assert_ready(plane.until("GET", "/apis/apps/v1/namespaces/default/deployments"))
     title = f"idle CPU with {APPS * REPLICAS} pods"
-    record(title, "%", *zip(*rounds, strict=True), peer=f"Kubernetes {version(program)}")
+    record_cluster(title, "%", *zip(*rounds, strict=True), peer=f"Kubernetes {version(program)}")
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from pybernetes.engine.host import usage
 from pybernetes.engine.images.location import VARIABLE
-from tests.benchmarks.results import record, version
+from tests.benchmarks.results import record_cluster, version
 from tests.support import interpreter
 from tests.support.image_layers import Entry, archive, busybox, folder, layer
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
@@ -126,11 +126,15 @@ def main() -> None:
                 values[title].append(value)
             values["docker"].append(docker_load_s(docker, path))
     peer = f"Docker {version('dockerd')}"
-    record("first load of a 1 GB image", "s", values["first load"], values["docker"], peer=peer)
+    record_cluster(
+        "first load of a 1 GB image", "s", values["first load"], values["docker"], peer=peer
+    )
     for title, key in (("until its pod runs", "total"), ("load", "load")):
         ours, theirs = values[f"second {key}"], values[f"first {key}"]
-        record(f"a second cluster with it: {title}", "s", ours, theirs, peer="the first cluster")
-    record("a second cluster with it: more disk", "MB", values["second disk"])
+        record_cluster(
+            f"a second cluster with it: {title}", "s", ours, theirs, peer="the first cluster"
+        )
+    record_cluster("a second cluster with it: more disk", "MB", values["second disk"])
 
 
 if __name__ == "__main__":

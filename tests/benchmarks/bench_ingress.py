@@ -21,7 +21,7 @@ from ipaddress import IPv4Address
 
 from network_lab import Lab, Pod, compare, is_listening, lab, measure, until, wrk
 
-from tests.benchmarks.results import record, version
+from tests.benchmarks.results import record_cluster, version
 from tests.support import interpreter
 from tests.support.gateway_lab import certificate
 from tests.support.local_cluster import run
@@ -184,7 +184,7 @@ def rollouts(running: Lab, client: Pod, address: str, method: str, pre_stop_s: i
     running.request("DELETE", f"{deployments}/rolling")
     (total,) = re.findall(r"(\d+) requests in", output)
     failed = sum(map(int, re.findall(r"(?:responses:|connect|read|write|timeout) (\d+)", output)))
-    record(
+    record_cluster(
         f"failed {method}s in rollouts, preStop {pre_stop_s} s", "%", [100 * failed / int(total)]
     )
     print(f"Ingress: rollouts, {method}, preStop {pre_stop_s} s: {failed} of {total} failed")
@@ -222,7 +222,7 @@ def main() -> None:
                 for name, (pid, address) in servers.items()
             }
             rates = compare(f"Ingress: {title}", rounds, arguments.rounds)
-            record(title, "/s", *rates, peer=f"Traefik {version('traefik', 'version')}")
+            record_cluster(title, "/s", *rates, peer=f"Traefik {version('traefik', 'version')}")
         if "rollout" in selected:
             for method, pre_stop_s in (("GET", 0), ("POST", 0), ("POST", 1)):
                 rollouts(running, client, servers["pybernetes"][1], method, pre_stop_s)

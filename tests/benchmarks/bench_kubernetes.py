@@ -12,7 +12,7 @@ from contextlib import contextmanager
 
 from tests.benchmarks.bench_machines import MIB, PAGE_BYTES, new_lab, resident_pages
 from tests.benchmarks.network_lab import until
-from tests.benchmarks.results import record, version
+from tests.benchmarks.results import record_cluster, version
 from tests.support.machines.api import NAMESPACE, local_request
 from tests.support.machines.clusters import IMAGE, RUNTIME, busybox_archive
 from tests.support.machines.kubernetes_machine import KubernetesMachine, programs
@@ -90,7 +90,7 @@ def main() -> None:
     turns = [(measure(is_peer=False), measure(is_peer=True)) for _ in range(rounds)]
     for at, (title, unit) in enumerate(UNITS.items()):
         ours, theirs = ([each[side][at] for each in turns] for side in (0, 1))
-        record(f"one node: {title}", unit, ours, theirs, peer=peer)
+        record_cluster(f"one node: {title}", unit, ours, theirs, peer=peer)
 
 
 if __name__ == "__main__":

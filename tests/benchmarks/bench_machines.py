@@ -25,7 +25,7 @@ import numpy
 
 import pybernetes
 from tests.benchmarks.network_lab import until
-from tests.benchmarks.results import record, version
+from tests.benchmarks.results import record_cluster, version
 from tests.support.machines import clusters
 from tests.support.machines.api import CONFIGMAPS, FAILURES, NODES, Api, connect
 from tests.support.machines.chaos.workload import WEB, WEB_PORT, web
@@ -127,7 +127,7 @@ def memory(cluster: HaCluster) -> None:
         report(f"{machine.name}, {role}", figure)
         by_role[role].append(resident_bytes / MIB)
     for role, sizes in by_role.items():
-        record(f"idle memory of a machine: {role}", "MiB", sizes)
+        record_cluster(f"idle memory of a machine: {role}", "MiB", sizes)
 
 
 # VXLAN.
@@ -204,7 +204,9 @@ def vxlan(cluster: HaCluster) -> None:
         compared = "" if name == "between pods" else f"; pods reach {ratio:.2f} of it"
         report(name, f"{statistics.median(samples):.1f} Gbit/s{compared}")
     ours, bare_link = rates["between pods"], rates["VXLAN by hand"]
-    record("TCP between pods on two machines", "Gbit/s", ours, bare_link, peer="a bare VXLAN link")
+    record_cluster(
+        "TCP between pods on two machines", "Gbit/s", ours, bare_link, peer="a bare VXLAN link"
+    )
 
 
 # A rolling upgrade.
@@ -347,7 +349,7 @@ def failover(kills: int) -> None:
         report(f"{store}: slowest write", spread([each.slowest_s for each in group], "s"))
         report(f"{store}: failed writes", f"{sum(each.failed for each in group)} in all")
     pauses = ([each.pause_s for each in failovers[store]] for store in STORES)
-    record("write pause in a failover", "s", *pauses, peer=f"etcd {version('etcd')}")
+    record_cluster("write pause in a failover", "s", *pauses, peer=f"etcd {version('etcd')}")
 
 
 def main() -> None:

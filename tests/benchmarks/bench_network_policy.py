@@ -15,7 +15,7 @@ from typing import Any
 
 from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, until, wrk
 
-from tests.benchmarks.results import record
+from tests.benchmarks.results import record_cluster
 from tests.support.network_policies import app
 
 PODS_PER_NAMESPACE = 500
@@ -94,7 +94,7 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
         samples = {name: partial(sample, address, enabled) for name, enabled in cases.items()}
         name = f"connection rate with {POLICY_COUNT:,} policies, {title}"
         pairs = zip(*compare(name, samples, rounds), strict=True)
-        record(name, "%", [100 * filtered / plain for filtered, plain in pairs])
+        record_cluster(name, "%", [100 * filtered / plain for filtered, plain in pairs])
     running.request("DELETE", POLICIES)
 
 
@@ -145,7 +145,7 @@ def changes(running: Lab, rounds: int, seconds: int) -> None:
             add_policy(running, f"n{i}", app(f"p{i}"), peer, 80, namespace)
         settle(running)
         for name, change in (("policy", change_policy), ("pod", change_pod)):
-            record(f"CPU for a changed {name} among {total:,}", "ms", costs_ms(change))
+            record_cluster(f"CPU for a changed {name} among {total:,}", "ms", costs_ms(change))
 
 
 ROWS = {"connections": (connections, ("nginx", "wrk")), "changes": (changes, ())}

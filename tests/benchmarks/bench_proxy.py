@@ -31,7 +31,7 @@ from network_lab import (
     wrk,
 )
 
-from tests.benchmarks.results import record, version
+from tests.benchmarks.results import record_cluster, version
 from tests.support import interpreter
 from tests.support.local_cluster import run
 
@@ -126,7 +126,7 @@ class Bench:
     def connections(self) -> None:
         rounds = self.http("new connections, source address kept", "-H", "Connection: close")
         title = "new connections through a Service"
-        record(title, "/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
+        record_cluster(title, "/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
 
     def requests(self) -> None:
         self.http("keep-alive requests, source address kept")
@@ -146,7 +146,7 @@ class Bench:
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
         rounds = self.against("bulk transfer, MB", "HAProxy", haproxy, *loads)
         title = "bulk transfer through a Service"
-        record(title, "MB/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
+        record_cluster(title, "MB/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
 
     def coredns(self, address: str, *, is_pinned: bool) -> int:
         corefile = self.lab.file("Corefile", COREFILE.format(address=address, spec=self.lab.spec))
@@ -163,7 +163,7 @@ class Bench:
         self.lab.pin_proxy(CORES)
         rounds = self.against("DNS queries from the host, on all cores", "CoreDNS", coredns, *loads)
         self.lab.pin_proxy([SERVER_CORE])
-        record("DNS queries", "/s", *rounds, peer=f"CoreDNS {version('coredns')}")
+        record_cluster("DNS queries", "/s", *rounds, peer=f"CoreDNS {version('coredns')}")
 
     def pod_dns(self) -> None:
         self.add_services(DNS_SERVICES)

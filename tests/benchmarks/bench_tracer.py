@@ -110,10 +110,24 @@ def main() -> None:
     ]
     for index, (title, unit) in enumerate(TITLES.items()):
         found = {side: [each[side][index] for each in rounds] for side in rounds[0]}
-        record(f"traced: {title}", unit, found["ours"], found["native"], peer="a native run")
+        record(
+            f"traced: {title}",
+            unit,
+            found["ours"],
+            found["native"],
+            peer="a native run",
+            transport="",
+        )
         if flags.proot:
             peer = f"proot {version(flags.proot)}"
-            record(f"traced: {title}, beside proot", unit, found["ours"], found["proot"], peer=peer)
+            record(
+                f"traced: {title}, beside proot",
+                unit,
+                found["ours"],
+                found["proot"],
+                peer=peer,
+                transport="",
+            )
         if flags.baseline:
             added = [
                 [

@@ -153,8 +153,15 @@ async def compare(scale: float) -> None:
                 print(f"{label:20}{server:>8}{client:>8}{figures}")
         grpcio, h2 = costs[label, "grpcio", "grpcio"], costs[label, "h2", "h2"]
         peer = f"grpcio {grpc.__version__}"
-        record(f"gRPC, {label}", "/s", [h2.per_s], [grpcio.per_s], peer=peer)
-        record(f"gRPC, {label}: server CPU", "µs", [h2.server_us], [grpcio.server_us], peer=peer)
+        record(f"gRPC, {label}", "/s", [h2.per_s], [grpcio.per_s], peer=peer, transport="h2")
+        record(
+            f"gRPC, {label}: server CPU",
+            "µs",
+            [h2.server_us],
+            [grpcio.server_us],
+            peer=peer,
+            transport="h2",
+        )
 
 
 def main() -> None:

@@ -16,6 +16,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from pybernetes.cluster.platforms import NEW_CLUSTER_TRANSPORT
+from pybernetes.component.rpc.transports import chosen_pair, requested_pair
 from tests.support import interpreter
 from tests.support.paths import ROOT
 
@@ -76,10 +78,23 @@ def compare_with_baseline(
 
 
 def record(
-    title: str, unit: str, ours: Sequence[float], theirs: Sequence[float] = (), *, peer: str = ""
+    title: str,
+    unit: str,
+    ours: Sequence[float],
+    theirs: Sequence[float] = (),
+    *,
+    peer: str = "",
+    transport: str | None = None,
 ) -> None:
-    """Report our value and the peer's in each round. `peer` includes its version."""
+    """Report our value and the peer's in each round. `peer` includes its version.
+
+    `transport` is empty if no service took part. It defaults to that of a service started by hand.
+    """
+    if transport is None:
+        transport = chosen_pair()
     text = f"{_comparison(unit, ours, theirs)} to {peer}" if theirs else amount(ours, unit)
+    if transport:
+        text += f", on {transport}"
     print(f"FIGURE {title}: {text}", flush=True)
     if os.environ.get("RECORD") != "1":
         return
@@ -94,7 +109,17 @@ def record(
     command = " ".join(re.sub(r"[^=]*/", "", word) for word in sys.argv)  # without directories
     figure.update(command=command, processor=processor(), machine=interpreter.machine())
     figure.update(unix_time=int(time.time()))
+    if transport:
+        figure.update(transport=transport)
     save(tables)
+
+
+def record_cluster(
+    title: str, unit: str, ours: Sequence[float], theirs: Sequence[float] = (), *, peer: str = ""
+) -> None:
+    """Like `record`, for a cluster that `pybernetes up` created without --transport."""
+    transport = requested_pair() or NEW_CLUSTER_TRANSPORT
+    record(title, unit, ours, theirs, peer=peer, transport=transport)
 
 
 def save(tables: Tables) -> None:

@@ -57,6 +57,10 @@ def _on_processors(measured: Iterable[Figure]) -> str:
     return f" on {' and '.join(names)}" if names else ""
 
 
+def _transports(measured: Iterable[Figure]) -> list[str]:
+    return sorted({each["transport"] for each in measured if "transport" in each})
+
+
 def _label(figure: Figure) -> str:
     if is_tie(figure["ratios"]):
         return "tie"
@@ -131,11 +135,16 @@ def _row(title: str, figure: Figure) -> dict[str, str]:
 def markdown(table: dict[str, Any]) -> str:
     measured = {title: each for title, each in table["figures"].items() if each}
     rows = [_row(*each) for each in measured.items()]
+    transports = _transports(measured.values())
+    if len(transports) > 1:
+        for row, figure in zip(rows, measured.values(), strict=True):
+            row["transport"] = figure.get("transport", "")
     columns = sorted({name: 0 for row in rows for name in row}, key=lambda name: name == "ratio")
     lines = [columns, ["---"] * len(columns), *([row.get(x, "") for x in columns] for row in rows)]
     body = "".join(f"| {' | '.join(line)} |\n" for line in lines)
     commands = " and ".join({f"`{each['command']}`": 0 for each in measured.values()})
-    source = f"Measured{_on_processors(measured.values())} by {commands}."
+    with_transports = f" with transport {' or '.join(transports)}" if transports else ""
+    source = f"Measured{_on_processors(measured.values())}{with_transports} by {commands}."
     return f"\n{body}\n{table['method']}\n\n{source}\n\n"
 
 

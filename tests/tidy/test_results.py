@@ -36,6 +36,14 @@ def test_the_processor_is_shown_if_it_was_recorded():
     assert "Measured" not in results_page.chart({"store": table([2])})
 
 
+def test_the_transport_is_shown_for_each_row_only_if_they_differ():
+    shown = table([2], processor="Xeon", transport="h2")
+    assert "Measured on Xeon with transport h2 by `b.py`." in results_page.markdown(shown)
+    assert "| h2 |" not in results_page.markdown(shown)
+    shown["figures"]["new"] = {**shown["figures"]["puts"], "transport": "grpcio"}
+    assert re.findall(r"\| (h2|grpcio) \|", results_page.markdown(shown)) == ["h2", "grpcio"]
+
+
 def test_pages_and_chart_are_current() -> None:
     for path, text in results_page.generated(results.load()).items():
         assert path.read_text("utf-8") == text, f"{path.name} is stale: run `make bench-chart`"
