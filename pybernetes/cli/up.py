@@ -194,7 +194,7 @@ def _add_control_plane_flags(add: Add) -> None:
         " with several machines or at least 1000 --simulated-nodes)"
     )
     add("--apiserver-workers", metavar="N", type=int, help=help)
-    help = "gRPC implementation: h2 (built in, faster; default) or grpcio"
+    help = "the services' gRPC implementation: grpcio (default on Linux) or h2 (built in, faster)"
     add("--transport", metavar="NAME", help=help)
 
 

@@ -7,7 +7,7 @@ from pybernetes.linux import IS_LINUX
 
 from .spec import HOST, ClusterError, ClusterSpec
 
-NEW_CLUSTER_TRANSPORT = "h2"
+NEW_CLUSTER_TRANSPORT = "grpcio" if IS_LINUX else "h2"
 """The transport of a new cluster, unless a flag or the environment selects one."""
 
 

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import launch, run_dir
-from pybernetes.cluster.platforms import NEW_CLUSTER_TRANSPORT
 from pybernetes.component.rpc.transports import VARIABLE
 from pybernetes.linux.pids import read_proc_file
 from tests.support.local_cluster import LocalCluster, failing, run
@@ -43,7 +42,7 @@ def assert_runs_on(cluster: LocalCluster, transport: str) -> None:
 @pytest.mark.core
 def test_only_a_new_cluster_gets_the_default_transport(cluster: LocalCluster) -> None:
     cluster.up()
-    assert_runs_on(cluster, NEW_CLUSTER_TRANSPORT)
+    assert_runs_on(cluster, "grpcio")
     cluster.down()
 
     file = cluster.data_dir / "cluster.json"
