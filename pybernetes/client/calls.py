@@ -47,6 +47,9 @@ WATCH_MAX_S = 600
 WATCH_GRACE_S = 30
 """Extra time, beyond the requested timeout, for the server to end a watch."""
 
+EVENTS_AT_ONCE = 500
+"""A watch yields to the event loop after this many events, so that Leases are renewed in time."""
+
 LIST_PAGE = 5_000
 """The page size of lists. The server ends a page early if it gets too large for a message."""
 
@@ -251,6 +254,7 @@ class Calls:
             selection=selection,
             resource_version=resource_version,
             allow_bookmarks=bookmarks,
+            allow_batches=True,
             timeout_seconds=length_s,
             payload=_payload(metadata_only),
         )
@@ -261,11 +265,16 @@ class Calls:
             wait_for_ready=True,
         )
         self.requests.watched()
+        event_count = 0
         try:
-            async for event in call:
-                if event.type == "ERROR":
-                    raise errors.from_status(orjson.loads(event.object))
-                yield RawEvent(event.type, event.object)
+            async for message in call:
+                for event in (message, *message.following):
+                    if event.type == "ERROR":
+                        raise errors.from_status(orjson.loads(event.object))
+                    yield RawEvent(event.type, event.object)
+                    event_count += 1
+                    if event_count % EVENTS_AT_ONCE == 0:
+                        await asyncio.sleep(0)
         except grpc.aio.AioRpcError as error:
             raise self._failure(error) from None
         finally:

@@ -14,17 +14,17 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fpybernetes/rpc/objects/v1.proto\x12\x15pybernetes.objects.v1\"u\n\x0bResourceRef\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x13\n\x0bsubresource\x18\x04 \x01(\t\x12\x11\n\tnamespace\x18\x05 \x01(\t\x12\x0c\n\x04name\x18\x06 \x01(\t\"\x88\x01\n\nGetRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x18\n\x10resource_version\x18\x02 \x01(\t\x12/\n\x07payload\x18\x03 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\x1d\n\x0bObjectReply\x12\x0e\n\x06object\x18\x01 \x01(\x0c\";\n\tSelection\x12\x16\n\x0elabel_selector\x18\x01 \x01(\t\x12\x16\n\x0e\x66ield_selector\x18\x02 \x01(\t\"\xff\x01\n\x0bListRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x33\n\tselection\x18\x02 \x01(\x0b\x32 .pybernetes.objects.v1.Selection\x12\x18\n\x10resource_version\x18\x03 \x01(\t\x12\x1e\n\x16resource_version_match\x18\x04 \x01(\t\x12\r\n\x05limit\x18\x05 \x01(\x03\x12\x10\n\x08\x63ontinue\x18\x06 \x01(\t\x12/\n\x07payload\x18\x07 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"d\n\tListReply\x12\r\n\x05items\x18\x01 \x03(\x0c\x12\x18\n\x10resource_version\x18\x02 \x01(\t\x12\x10\n\x08\x63ontinue\x18\x03 \x01(\t\x12\x1c\n\x14remaining_item_count\x18\x04 \x01(\x03\"\x8e\x02\n\x0cWatchRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x33\n\tselection\x18\x02 \x01(\x0b\x32 .pybernetes.objects.v1.Selection\x12\x18\n\x10resource_version\x18\x03 \x01(\t\x12\x17\n\x0f\x61llow_bookmarks\x18\x04 \x01(\x08\x12\x1b\n\x13send_initial_events\x18\x05 \x01(\x08\x12\x17\n\x0ftimeout_seconds\x18\x06 \x01(\x03\x12/\n\x07payload\x18\x07 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"*\n\nWatchEvent\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0e\n\x06object\x18\x02 \x01(\x0c\"P\n\x0cWriteOptions\x12\x15\n\rfield_manager\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\x12\x18\n\x10\x66ield_validation\x18\x03 \x01(\t\"\xb7\x01\n\rCreateRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x0e\n\x06object\x18\x02 \x01(\x0c\x12\x34\n\x07options\x18\x03 \x01(\x0b\x32#.pybernetes.objects.v1.WriteOptions\x12/\n\x07payload\x18\x04 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\xb7\x01\n\rUpdateRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x0e\n\x06object\x18\x02 \x01(\x0c\x12\x34\n\x07options\x18\x03 \x01(\x0b\x32#.pybernetes.objects.v1.WriteOptions\x12/\n\x07payload\x18\x04 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\xf4\x01\n\x0cPatchRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12.\n\x04type\x18\x02 \x01(\x0e\x32 .pybernetes.objects.v1.PatchType\x12\r\n\x05patch\x18\x03 \x01(\x0c\x12\x34\n\x07options\x18\x04 \x01(\x0b\x32#.pybernetes.objects.v1.WriteOptions\x12\r\n\x05\x66orce\x18\x05 \x01(\x08\x12/\n\x07payload\x18\x06 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\x82\x01\n\rDeleteRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x0f\n\x07options\x18\x02 \x01(\x0c\x12/\n\x07payload\x18\x03 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\xc1\x01\n\x17\x44\x65leteCollectionRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x33\n\tselection\x18\x02 \x01(\x0b\x32 .pybernetes.objects.v1.Selection\x12\x0f\n\x07options\x18\x03 \x01(\x0c\x12/\n\x07payload\x18\x04 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\x18\n\x16RequestProgressRequest\"0\n\x14RequestProgressReply\x12\x18\n\x10resource_version\x18\x01 \x01(\t\"\x1a\n\nAskRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\"\'\n\x0f\x44iscoverRequest\x12\x14\n\x0cnon_empty_in\x18\x01 \x01(\t\"\x85\x01\n\x0b\x41piResource\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x0c\n\x04kind\x18\x04 \x01(\t\x12\x12\n\nnamespaced\x18\x05 \x01(\x08\x12\r\n\x05verbs\x18\x06 \x03(\t\x12\x13\n\x0bshort_names\x18\x07 \x03(\t\"F\n\rDiscoverReply\x12\x35\n\tresources\x18\x01 \x03(\x0b\x32\".pybernetes.objects.v1.ApiResource*G\n\x07Payload\x12\x10\n\x0cPAYLOAD_JSON\x10\x00\x12\x14\n\x10PAYLOAD_PROTOBUF\x10\x01\x12\x14\n\x10PAYLOAD_METADATA\x10\x02*f\n\tPatchType\x12\x14\n\x10PATCH_TYPE_MERGE\x10\x00\x12\x13\n\x0fPATCH_TYPE_JSON\x10\x01\x12\x18\n\x14PATCH_TYPE_STRATEGIC\x10\x02\x12\x14\n\x10PATCH_TYPE_APPLY\x10\x03\x32\xc5\x07\n\x07Objects\x12L\n\x03Get\x12!.pybernetes.objects.v1.GetRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12L\n\x04List\x12\".pybernetes.objects.v1.ListRequest\x1a .pybernetes.objects.v1.ListReply\x12Q\n\x05Watch\x12#.pybernetes.objects.v1.WatchRequest\x1a!.pybernetes.objects.v1.WatchEvent0\x01\x12R\n\x06\x43reate\x12$.pybernetes.objects.v1.CreateRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12R\n\x06Update\x12$.pybernetes.objects.v1.UpdateRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12P\n\x05Patch\x12#.pybernetes.objects.v1.PatchRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12R\n\x06\x44\x65lete\x12$.pybernetes.objects.v1.DeleteRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12\x66\n\x10\x44\x65leteCollection\x12..pybernetes.objects.v1.DeleteCollectionRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12L\n\x03\x41sk\x12!.pybernetes.objects.v1.AskRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12X\n\x08\x44iscover\x12&.pybernetes.objects.v1.DiscoverRequest\x1a$.pybernetes.objects.v1.DiscoverReply\x12m\n\x0fRequestProgress\x12-.pybernetes.objects.v1.RequestProgressRequest\x1a+.pybernetes.objects.v1.RequestProgressReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fpybernetes/rpc/objects/v1.proto\x12\x15pybernetes.objects.v1\"u\n\x0bResourceRef\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x13\n\x0bsubresource\x18\x04 \x01(\t\x12\x11\n\tnamespace\x18\x05 \x01(\t\x12\x0c\n\x04name\x18\x06 \x01(\t\"\x88\x01\n\nGetRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x18\n\x10resource_version\x18\x02 \x01(\t\x12/\n\x07payload\x18\x03 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\x1d\n\x0bObjectReply\x12\x0e\n\x06object\x18\x01 \x01(\x0c\";\n\tSelection\x12\x16\n\x0elabel_selector\x18\x01 \x01(\t\x12\x16\n\x0e\x66ield_selector\x18\x02 \x01(\t\"\xff\x01\n\x0bListRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x33\n\tselection\x18\x02 \x01(\x0b\x32 .pybernetes.objects.v1.Selection\x12\x18\n\x10resource_version\x18\x03 \x01(\t\x12\x1e\n\x16resource_version_match\x18\x04 \x01(\t\x12\r\n\x05limit\x18\x05 \x01(\x03\x12\x10\n\x08\x63ontinue\x18\x06 \x01(\t\x12/\n\x07payload\x18\x07 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"d\n\tListReply\x12\r\n\x05items\x18\x01 \x03(\x0c\x12\x18\n\x10resource_version\x18\x02 \x01(\t\x12\x10\n\x08\x63ontinue\x18\x03 \x01(\t\x12\x1c\n\x14remaining_item_count\x18\x04 \x01(\x03\"\xa5\x02\n\x0cWatchRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x33\n\tselection\x18\x02 \x01(\x0b\x32 .pybernetes.objects.v1.Selection\x12\x18\n\x10resource_version\x18\x03 \x01(\t\x12\x17\n\x0f\x61llow_bookmarks\x18\x04 \x01(\x08\x12\x1b\n\x13send_initial_events\x18\x05 \x01(\x08\x12\x17\n\x0ftimeout_seconds\x18\x06 \x01(\x03\x12/\n\x07payload\x18\x07 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\x12\x15\n\rallow_batches\x18\x08 \x01(\x08\"`\n\nWatchEvent\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x0e\n\x06object\x18\x02 \x01(\x0c\x12\x34\n\tfollowing\x18\x03 \x03(\x0b\x32!.pybernetes.objects.v1.WatchEvent\"P\n\x0cWriteOptions\x12\x15\n\rfield_manager\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\x12\x18\n\x10\x66ield_validation\x18\x03 \x01(\t\"\xb7\x01\n\rCreateRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x0e\n\x06object\x18\x02 \x01(\x0c\x12\x34\n\x07options\x18\x03 \x01(\x0b\x32#.pybernetes.objects.v1.WriteOptions\x12/\n\x07payload\x18\x04 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\xb7\x01\n\rUpdateRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x0e\n\x06object\x18\x02 \x01(\x0c\x12\x34\n\x07options\x18\x03 \x01(\x0b\x32#.pybernetes.objects.v1.WriteOptions\x12/\n\x07payload\x18\x04 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\xf4\x01\n\x0cPatchRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12.\n\x04type\x18\x02 \x01(\x0e\x32 .pybernetes.objects.v1.PatchType\x12\r\n\x05patch\x18\x03 \x01(\x0c\x12\x34\n\x07options\x18\x04 \x01(\x0b\x32#.pybernetes.objects.v1.WriteOptions\x12\r\n\x05\x66orce\x18\x05 \x01(\x08\x12/\n\x07payload\x18\x06 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\x82\x01\n\rDeleteRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x0f\n\x07options\x18\x02 \x01(\x0c\x12/\n\x07payload\x18\x03 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\xc1\x01\n\x17\x44\x65leteCollectionRequest\x12/\n\x03ref\x18\x01 \x01(\x0b\x32\".pybernetes.objects.v1.ResourceRef\x12\x33\n\tselection\x18\x02 \x01(\x0b\x32 .pybernetes.objects.v1.Selection\x12\x0f\n\x07options\x18\x03 \x01(\x0c\x12/\n\x07payload\x18\x04 \x01(\x0e\x32\x1e.pybernetes.objects.v1.Payload\"\x18\n\x16RequestProgressRequest\"0\n\x14RequestProgressReply\x12\x18\n\x10resource_version\x18\x01 \x01(\t\"\x1a\n\nAskRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\"\'\n\x0f\x44iscoverRequest\x12\x14\n\x0cnon_empty_in\x18\x01 \x01(\t\"\x85\x01\n\x0b\x41piResource\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x0c\n\x04kind\x18\x04 \x01(\t\x12\x12\n\nnamespaced\x18\x05 \x01(\x08\x12\r\n\x05verbs\x18\x06 \x03(\t\x12\x13\n\x0bshort_names\x18\x07 \x03(\t\"F\n\rDiscoverReply\x12\x35\n\tresources\x18\x01 \x03(\x0b\x32\".pybernetes.objects.v1.ApiResource*G\n\x07Payload\x12\x10\n\x0cPAYLOAD_JSON\x10\x00\x12\x14\n\x10PAYLOAD_PROTOBUF\x10\x01\x12\x14\n\x10PAYLOAD_METADATA\x10\x02*f\n\tPatchType\x12\x14\n\x10PATCH_TYPE_MERGE\x10\x00\x12\x13\n\x0fPATCH_TYPE_JSON\x10\x01\x12\x18\n\x14PATCH_TYPE_STRATEGIC\x10\x02\x12\x14\n\x10PATCH_TYPE_APPLY\x10\x03\x32\xc5\x07\n\x07Objects\x12L\n\x03Get\x12!.pybernetes.objects.v1.GetRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12L\n\x04List\x12\".pybernetes.objects.v1.ListRequest\x1a .pybernetes.objects.v1.ListReply\x12Q\n\x05Watch\x12#.pybernetes.objects.v1.WatchRequest\x1a!.pybernetes.objects.v1.WatchEvent0\x01\x12R\n\x06\x43reate\x12$.pybernetes.objects.v1.CreateRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12R\n\x06Update\x12$.pybernetes.objects.v1.UpdateRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12P\n\x05Patch\x12#.pybernetes.objects.v1.PatchRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12R\n\x06\x44\x65lete\x12$.pybernetes.objects.v1.DeleteRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12\x66\n\x10\x44\x65leteCollection\x12..pybernetes.objects.v1.DeleteCollectionRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12L\n\x03\x41sk\x12!.pybernetes.objects.v1.AskRequest\x1a\".pybernetes.objects.v1.ObjectReply\x12X\n\x08\x44iscover\x12&.pybernetes.objects.v1.DiscoverRequest\x1a$.pybernetes.objects.v1.DiscoverReply\x12m\n\x0fRequestProgress\x12-.pybernetes.objects.v1.RequestProgressRequest\x1a+.pybernetes.objects.v1.RequestProgressReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'pybernetes.rpc.objects.v1_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PAYLOAD']._serialized_start=2468
-  _globals['_PAYLOAD']._serialized_end=2539
-  _globals['_PATCHTYPE']._serialized_start=2541
-  _globals['_PATCHTYPE']._serialized_end=2643
+  _globals['_PAYLOAD']._serialized_start=2545
+  _globals['_PAYLOAD']._serialized_end=2616
+  _globals['_PATCHTYPE']._serialized_start=2618
+  _globals['_PATCHTYPE']._serialized_end=2720
   _globals['_RESOURCEREF']._serialized_start=58
   _globals['_RESOURCEREF']._serialized_end=175
   _globals['_GETREQUEST']._serialized_start=178
@@ -38,33 +38,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTREPLY']._serialized_start=666
   _globals['_LISTREPLY']._serialized_end=766
   _globals['_WATCHREQUEST']._serialized_start=769
-  _globals['_WATCHREQUEST']._serialized_end=1039
-  _globals['_WATCHEVENT']._serialized_start=1041
-  _globals['_WATCHEVENT']._serialized_end=1083
-  _globals['_WRITEOPTIONS']._serialized_start=1085
-  _globals['_WRITEOPTIONS']._serialized_end=1165
-  _globals['_CREATEREQUEST']._serialized_start=1168
-  _globals['_CREATEREQUEST']._serialized_end=1351
-  _globals['_UPDATEREQUEST']._serialized_start=1354
-  _globals['_UPDATEREQUEST']._serialized_end=1537
-  _globals['_PATCHREQUEST']._serialized_start=1540
-  _globals['_PATCHREQUEST']._serialized_end=1784
-  _globals['_DELETEREQUEST']._serialized_start=1787
-  _globals['_DELETEREQUEST']._serialized_end=1917
-  _globals['_DELETECOLLECTIONREQUEST']._serialized_start=1920
-  _globals['_DELETECOLLECTIONREQUEST']._serialized_end=2113
-  _globals['_REQUESTPROGRESSREQUEST']._serialized_start=2115
-  _globals['_REQUESTPROGRESSREQUEST']._serialized_end=2139
-  _globals['_REQUESTPROGRESSREPLY']._serialized_start=2141
-  _globals['_REQUESTPROGRESSREPLY']._serialized_end=2189
-  _globals['_ASKREQUEST']._serialized_start=2191
-  _globals['_ASKREQUEST']._serialized_end=2217
-  _globals['_DISCOVERREQUEST']._serialized_start=2219
-  _globals['_DISCOVERREQUEST']._serialized_end=2258
-  _globals['_APIRESOURCE']._serialized_start=2261
-  _globals['_APIRESOURCE']._serialized_end=2394
-  _globals['_DISCOVERREPLY']._serialized_start=2396
-  _globals['_DISCOVERREPLY']._serialized_end=2466
-  _globals['_OBJECTS']._serialized_start=2646
-  _globals['_OBJECTS']._serialized_end=3611
+  _globals['_WATCHREQUEST']._serialized_end=1062
+  _globals['_WATCHEVENT']._serialized_start=1064
+  _globals['_WATCHEVENT']._serialized_end=1160
+  _globals['_WRITEOPTIONS']._serialized_start=1162
+  _globals['_WRITEOPTIONS']._serialized_end=1242
+  _globals['_CREATEREQUEST']._serialized_start=1245
+  _globals['_CREATEREQUEST']._serialized_end=1428
+  _globals['_UPDATEREQUEST']._serialized_start=1431
+  _globals['_UPDATEREQUEST']._serialized_end=1614
+  _globals['_PATCHREQUEST']._serialized_start=1617
+  _globals['_PATCHREQUEST']._serialized_end=1861
+  _globals['_DELETEREQUEST']._serialized_start=1864
+  _globals['_DELETEREQUEST']._serialized_end=1994
+  _globals['_DELETECOLLECTIONREQUEST']._serialized_start=1997
+  _globals['_DELETECOLLECTIONREQUEST']._serialized_end=2190
+  _globals['_REQUESTPROGRESSREQUEST']._serialized_start=2192
+  _globals['_REQUESTPROGRESSREQUEST']._serialized_end=2216
+  _globals['_REQUESTPROGRESSREPLY']._serialized_start=2218
+  _globals['_REQUESTPROGRESSREPLY']._serialized_end=2266
+  _globals['_ASKREQUEST']._serialized_start=2268
+  _globals['_ASKREQUEST']._serialized_end=2294
+  _globals['_DISCOVERREQUEST']._serialized_start=2296
+  _globals['_DISCOVERREQUEST']._serialized_end=2335
+  _globals['_APIRESOURCE']._serialized_start=2338
+  _globals['_APIRESOURCE']._serialized_end=2471
+  _globals['_DISCOVERREPLY']._serialized_start=2473
+  _globals['_DISCOVERREPLY']._serialized_end=2543
+  _globals['_OBJECTS']._serialized_start=2723
+  _globals['_OBJECTS']._serialized_end=3688
 # @@protoc_insertion_point(module_scope)

@@ -251,11 +251,14 @@ class WatchRequest(_message.Message):
     SEND_INITIAL_EVENTS_FIELD_NUMBER: _builtins.int
     TIMEOUT_SECONDS_FIELD_NUMBER: _builtins.int
     PAYLOAD_FIELD_NUMBER: _builtins.int
+    ALLOW_BATCHES_FIELD_NUMBER: _builtins.int
     resource_version: _builtins.str
     allow_bookmarks: _builtins.bool
     send_initial_events: _builtins.bool
     timeout_seconds: _builtins.int
     payload: Global___Payload.ValueType
+    allow_batches: _builtins.bool
+    """Whether the client reads `WatchEvent.following`. Older servers ignore the field."""
     @_builtins.property
     def ref(self) -> Global___ResourceRef: ...
     @_builtins.property
@@ -270,10 +273,11 @@ class WatchRequest(_message.Message):
         send_initial_events: _builtins.bool = ...,
         timeout_seconds: _builtins.int = ...,
         payload: Global___Payload.ValueType = ...,
+        allow_batches: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ref", b"ref", "selection", b"selection"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_bookmarks", b"allow_bookmarks", "payload", b"payload", "ref", b"ref", "resource_version", b"resource_version", "selection", b"selection", "send_initial_events", b"send_initial_events", "timeout_seconds", b"timeout_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_batches", b"allow_batches", "allow_bookmarks", b"allow_bookmarks", "payload", b"payload", "ref", b"ref", "resource_version", b"resource_version", "selection", b"selection", "send_initial_events", b"send_initial_events", "timeout_seconds", b"timeout_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -285,18 +289,26 @@ class WatchEvent(_message.Message):
 
     TYPE_FIELD_NUMBER: _builtins.int
     OBJECT_FIELD_NUMBER: _builtins.int
+    FOLLOWING_FIELD_NUMBER: _builtins.int
     type: _builtins.str
     """ADDED, MODIFIED, DELETED, BOOKMARK"""
     object: _builtins.bytes
+    @_builtins.property
+    def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___WatchEvent]:
+        """With `allow_batches`: the next events, in order, if they were already waiting. Their own
+        `following` is empty. A message with several events holds at most 2 MiB of objects.
+        """
+
     def __init__(
         self,
         *,
         type: _builtins.str = ...,
         object: _builtins.bytes = ...,
+        following: _abc.Iterable[Global___WatchEvent] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["object", b"object", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["following", b"following", "object", b"object", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

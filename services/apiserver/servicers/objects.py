@@ -41,6 +41,7 @@ from .refs import (
     rest_path,
     rest_uri,
 )
+from .watch_messages import watch_messages
 
 if TYPE_CHECKING:
     from ..http.extensions import Extension
@@ -131,10 +132,11 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 await call.start_stream()
                 async with aclosing(watch.batches()) as batches:
                     async for batch in batches:
-                        for item in batch:
-                            yield pb.WatchEvent(
-                                type=type_of(item), object=payload.of_event(item, target.served)
-                            )
+                        events = (
+                            (type_of(item), payload.of_event(item, target.served)) for item in batch
+                        )
+                        for message in watch_messages(events, allow_batches=request.allow_batches):
+                            yield message
 
     async def Create(self, request: pb.CreateRequest, context: Context) -> pb.ObjectReply:
         """Create an object, or a subresource such as a binding."""
