@@ -35,6 +35,7 @@ from ..runtime import localhost
 from ..runtime.protocol import ContainerRuntime, ExecSession, LogLine
 from ..volumes.freezer import Freezer
 from . import forward
+from .coalescing import coalesce
 from .sessions import Sessions
 
 ADMINISTRATORS = "system:masters"
@@ -105,7 +106,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         else:
             attempt = (await self._run(pod, name, previous=request.previous)).attempt
             lines = self._runtime.logs(pod.metadata.uid, name, attempt, follow=follow, tail=tail)
-        return _selected(lines, selection, request.stream.lower().replace("all", ""))
+        stream = request.stream.lower().replace("all", "")
+        return coalesce(_selected(lines, selection, stream))
 
     async def Exec(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
