@@ -36,6 +36,7 @@ MACHINES ?=
 SECONDS ?= $(if $(MACHINES),12,60)
 SEED ?= 1
 MINUTES ?= 10
+OVERLOAD_MINUTES ?= 5
 STORE ?= ours
 KUBE_APISERVER ?= kube-apiserver
 PROOT ?= proot
@@ -187,8 +188,8 @@ robustness: setup  ## inject faults into the store under load; some need root (S
 	$(WITH_TRANSPORT) $(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
 
 soak: RUNTIME = process
-soak: clients  ## check a cluster for crashes and leaks under a mixed workload (MINUTES=10 RUNTIME=process|docker)
-	$(BIN)/python -m tests.support.soak --minutes $(MINUTES) --runtime $(RUNTIME)
+soak: clients  ## check a cluster for crashes and leaks under a mixed workload, then under overload; 0 skips a phase (MINUTES=10 OVERLOAD_MINUTES=5 RUNTIME=process|docker TRANSPORT=h2|grpcio)
+	$(BIN)/python -m tests.support.soak --minutes $(MINUTES) --overload-minutes $(OVERLOAD_MINUTES) --runtime $(RUNTIME) $(TRANSPORT:%=--transport %)
 
 churn: RUNTIME = process
 churn: setup  ## create and delete pods while killing the node agent; needs root (PODS=3000 RUNTIME=process)

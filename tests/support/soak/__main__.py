@@ -1,4 +1,4 @@
-"""Runs the soak test: repeats a mixed workload, and checks for crashes and resource leaks."""
+"""Runs the soak test: checks for crashes and leaks under a mixed workload, then under overload."""
 
 import argparse
 import os
@@ -11,6 +11,7 @@ from statistics import median
 from tests.support.paths import ROOT
 from tests.support.requirements import remedy, unmet
 
+from . import overload
 from .judge import SAMPLES_MIN, Verdict
 from .run import ROUNDS, Result, run
 
@@ -20,24 +21,50 @@ CLIENTS = ROOT / ".clients" / "bin"
 def main() -> int:
     """Return 0 if all activities succeeded and no crash or leak was detected."""
     parser = argparse.ArgumentParser(prog=f"python -m {__package__}", description=__doc__)
-    parser.add_argument("--minutes", type=float, default=10, help="duration (default 10)")
+    parser.add_argument("--minutes", type=float, default=10, help="of mixed workload (default 10)")
+    parser.add_argument("--overload-minutes", type=float, default=5, help="of overload (default 5)")
     parser.add_argument("--runtime", choices=("process", "docker"), default="process")
+    parser.add_argument("--transport", choices=("h2", "grpcio"), default="")
     arguments = parser.parse_args()
-    if not arguments.minutes > 0:
-        parser.error("--minutes: must be greater than 0")
+    durations = (arguments.minutes, arguments.overload_minutes)
+    if not (all(minutes >= 0 for minutes in durations) and any(durations)):
+        parser.error("--minutes, --overload-minutes: must not be negative, or both 0")
     os.environ["PATH"] = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
-    if missing := unmet("helm", *(["docker"] if arguments.runtime == "docker" else [])):
-        parser.error(f"missing {' and '.join(missing)}: {remedy(missing)}")
+    if arguments.minutes:
+        if missing := unmet("helm", *(["docker"] if arguments.runtime == "docker" else [])):
+            parser.error(f"missing {' and '.join(missing)}: {remedy(missing)}")
+        if not _run_mixed(arguments.minutes * 60, arguments.runtime, arguments.transport):
+            return 1
+    overload_s = arguments.overload_minutes * 60
+    if overload_s and not _run_overload(overload_s, arguments.transport):
+        return 1
+    return 0
+
+
+def _run_mixed(seconds: float, runtime: str, transport: str) -> bool:
+    """Return whether the mixed workload passed."""
     directory = Path(tempfile.mkdtemp(prefix="soak-"))
-    result = run(arguments.minutes * 60, directory, _echo, arguments.runtime)
+    result = run(seconds, directory, _echo, runtime, transport)
     _echo(report(result))
     if result.problems:
         lines = (",".join(map(str, (*key, *values))) for key, values in result.samples.items())
         (samples := directory / "samples.csv").write_text("\n".join(lines) + "\n")
         _echo(f"Logs: {directory / 'cluster' / 'logs'}\nMeasurements: {samples}")
-        return 1
+        return False
     shutil.rmtree(directory)
-    return 0
+    return True
+
+
+def _run_overload(seconds: float, transport: str) -> bool:
+    """Return whether the overload phase passed."""
+    directory = Path(tempfile.mkdtemp(prefix="soak-"))
+    result = overload.run(seconds, directory, _echo, transport=transport)
+    _echo(result.report())
+    if result.problems:
+        _echo(f"Logs: {directory / 'cluster' / 'logs'}")
+        return False
+    shutil.rmtree(directory)
+    return True
 
 
 def report(result: Result) -> str:

@@ -89,13 +89,20 @@ class _Failed(Exception):
 
 
 def run(
-    seconds: float, directory: Path, echo: Callable[[str], None], runtime: str = "process"
+    seconds: float,
+    directory: Path,
+    echo: Callable[[str], None],
+    runtime: str = "process",
+    transport: str = "",
 ) -> Result:
     """Run the soak test in an empty directory, for at least one measured round.
 
     The cluster is stopped afterwards; its files are kept.
     """
-    result, cluster = Result(), LocalCluster(directory / "cluster", runtime=runtime, images="auto")
+    result = Result()
+    cluster = LocalCluster(
+        directory / "cluster", runtime=runtime, images="auto", transport=transport
+    )
     with FailingRegistry() as registry:
         try:
             _up(cluster, directory)

@@ -42,7 +42,7 @@ class Meter:
         samples: dict[tuple[str, str], float] = {}
         for name, pid in self._pids.items():
             before, self._open[name] = self._open[name], _descriptors(pid)
-            samples[name, MEMORY] = _anonymous_mib(pid)
+            samples[name, MEMORY] = anonymous_mib(pid)
             samples[name, DESCRIPTORS] = len(before & self._open[name])
         return samples
 
@@ -65,7 +65,7 @@ def _descriptors(pid: int) -> set[tuple[str, Path]]:
     return descriptors
 
 
-def _anonymous_mib(pid: int) -> float:
+def anonymous_mib(pid: int) -> float:
     """Return anonymous memory in MiB.
 
     Unlike PSS, it does not grow with copy-on-write after a fork.
