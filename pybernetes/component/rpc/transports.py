@@ -54,15 +54,10 @@ def requested_pair() -> Pair | None:
         raise ValueError(f"{VARIABLE}={text}: supported values: {supported}") from None
 
 
-def has_ngh2() -> bool:
-    """Tmp."""
-    return True
-
-
 def pair_for(*, is_third_party: bool) -> Pair:
     """Return the implementation for a peer.
 
     The choice is about calls between our own services. Plugins, runtimes and probed containers get
     the same requests, and cause the same error messages, in every cluster.
     """
-    return Pair.H2 if is_third_party and has_ngh2() else chosen_pair()
+    return default_pair() if is_third_party else chosen_pair()

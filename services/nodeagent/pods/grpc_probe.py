@@ -8,7 +8,6 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from pybernetes.api.core_v1 import GRPCAction
 from pybernetes.component.rpc.channel import dial
-from pybernetes.component.rpc.transports import default_pair
 
 from ..boundaries import raise_if_exhausted
 from ..runtime.connections import SocketFor, reachable
@@ -29,8 +28,7 @@ async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
 
 
 async def _check(action: GRPCAction, address: str, target: str) -> str:
-    # Not the cluster's transport: it must change neither what a pod receives nor its Events.
-    async with dial(address, None, pair=default_pair(), keepalive=False) as channel:
+    async with dial(address, None, keepalive=False) as channel:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest(service=action.service or "")
         try:

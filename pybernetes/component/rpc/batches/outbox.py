@@ -7,6 +7,9 @@ from typing import Generic, TypeVar
 BATCH_BYTES = 1 << 20
 """A batch ends with the item that reaches this size."""
 
+ENOUGH_ITEMS = 32
+"""Gathering stops at this many items: the other side could be working on them."""
+
 Item = TypeVar("Item")
 
 
@@ -25,6 +28,7 @@ class Outbox(Generic[Item]):
     async def take(self) -> list[Item]:
         """Wait for an item, and return the next batch."""
         await self._has_items.wait()
+        await self._gather()
         batch = []
         batch_bytes = 0
         while self._waiting and batch_bytes < BATCH_BYTES:
@@ -34,3 +38,15 @@ class Outbox(Generic[Item]):
         if not self._waiting:
             self._has_items.clear()
         return batch
+
+    async def _gather(self) -> None:
+        """Let work that is ready run first, for as long as it adds items.
+
+        A request that has reached a socket takes two iterations of the event loop to get here: one
+        reads it, and the next runs its task. In an idle process, they take microseconds.
+        """
+        count = 0
+        while count < len(self._waiting) < ENOUGH_ITEMS:
+            count = len(self._waiting)
+            await asyncio.sleep(0)
+            await asyncio.sleep(0)
