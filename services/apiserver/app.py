@@ -88,6 +88,7 @@ from .storage.expiry import Leases
 from .storage.retention import HISTORY_S, expire_regularly
 from .writing.admission_chain import Chain
 from .writing.eviction import Evictions
+from .writing.pacing import Pacing
 from .writing.registry import Registry
 from .writing.removal import UnsafeDeletions
 from .writing.template_cache import TemplateCache
@@ -275,7 +276,9 @@ def _expire(
     metrics = (watches.forget, recorder.forget, etcd.timings.forget)
     tasks.create_task(expire_regularly(caches, period_s, reader.forget, *metrics), name="retention")
     if config.compacts:
-        compacting = compact_regularly(etcd, config.compaction_interval_s, reader.forget)
+        compacting = compact_regularly(
+            etcd, config.compaction_interval_s, reader.forget, lambda: caches.changed_bytes
+        )
         tasks.create_task(compacting, name="compaction")
 
 
@@ -386,6 +389,7 @@ def _operations(
         tokens=identity.tokens,
         unsafe=UnsafeDeletions(etcd, caches, identity.authorizers.check),
         sealed_logs=SealedLogs(nodes, identity.signer),
+        pacing=Pacing(caches),
         clock=clock,
     )
 

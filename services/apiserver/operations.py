@@ -47,6 +47,7 @@ from .writing.admission_chain import Attributes
 from .writing.apply_configurations import configuration
 from .writing.eviction import Evictions
 from .writing.ownership import apply_needs_manager, force_needs_apply, set_unstored_managers
+from .writing.pacing import Pacing
 from .writing.patches import PatchRequest, PatchType
 from .writing.registry import Options, Registry, Written
 from .writing.removal import UnsafeDeletions
@@ -105,6 +106,7 @@ class Operations:
         tokens: TokenRequests,
         unsafe: UnsafeDeletions,
         sealed_logs: SealedLogs,
+        pacing: Pacing,
         clock: Clock,
     ) -> None:
         self.resources = resources
@@ -119,6 +121,7 @@ class Operations:
         self._tokens = tokens
         self._unsafe = unsafe
         self._clock = clock
+        self._pacing = pacing
 
     async def find(self, group: str, version: str, plural: str) -> ResourceType:
         """Return a resource, even if another API server has only just created its CRD.
@@ -183,6 +186,7 @@ class Operations:
         """Create an object, or handle a create on a subresource such as binding or eviction."""
         resource_type, plural = target.served, target.served.resource.plural
         check_verb(resource_type, target.subresource, "create")
+        await self._pacing.wait(target.served.resource)
         if target.subresource == "binding" or plural == "bindings":
             return await self._bind(target, body, media_type, options, needs_name)
         if target.subresource == "eviction":
@@ -256,6 +260,7 @@ class Operations:
     ) -> Written:
         """Replace an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "update")
+        await self._pacing.wait(target.served.resource)
         options = options.by(target.user)
         type_ = scale.written_as(target.served, target.subresource).type
         decode_body = partial(decode, body, media_type, type_, options.validation)
@@ -279,6 +284,7 @@ class Operations:
     async def patch(self, target: Target, request: PatchRequest, options: Options) -> Written:
         """Patch an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "patch")
+        await self._pacing.wait(target.served.resource)
         options = options.by(target.user)
         if request.type is PatchType.APPLY:
             return await self._apply(target, request, options)
@@ -329,6 +335,7 @@ class Operations:
     ) -> Written:
         """Delete an object. `body` is a DeleteOptions, or empty; `overrides` take precedence."""
         check_verb(target.served, target.subresource, "delete")
+        await self._pacing.wait(target.served.resource)
         options = self.delete_options(body, overrides, media_type)
         dry_run = dry_run or bool(options.get("dryRun"))
         refuse_dry_run = dry_run and self.resources.release.disables("1.37")
@@ -365,6 +372,7 @@ class Operations:
 
         async def work() -> None:
             for entry in entries:
+                await self._pacing.wait(target.served.resource)
                 with partly_done():
                     await self._registry.delete_if_exists(
                         target.served,

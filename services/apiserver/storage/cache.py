@@ -17,6 +17,7 @@ from pybernetes.primitives.backoff import delay_s
 
 from ..core.watching.entry import Entry, FieldsOf, with_version
 from ..core.watching.history import Budget
+from ..core.watching.lag import Lag
 from ..core.watching.selection import Selection
 from ..core.watching.unreadable import StoredVersions, Unreadable, decoding_fault, read_error
 from ..core.watching.watch_cache import Clock, WatchCache
@@ -87,6 +88,8 @@ class Caches:
         """All store changes up to this revision have been applied."""
         self.newest = 0
         """The store's revision when the caches were filled."""
+        self.changed_bytes = 0
+        """The size of all changes that were applied, which is what the store's history grew by."""
         self.claims: set[str] = set()
         """Keys of the allocation records in the store."""
         self.loaded = dict.fromkeys(layout.resources(), 0)
@@ -94,6 +97,7 @@ class Caches:
         self.unreadable = UnreadableObjects()
         """Objects that cannot be read; a cache keeps their last readable state, if any."""
         self.budget = Budget()
+        self.lag = Lag()
         self.barrier = ReadBarrier(etcd)
         self._etcd = etcd
         self._layout = layout
@@ -382,6 +386,7 @@ class Caches:
 
     def _apply(self, batch: Batch) -> None:
         for change in batch.changes:
+            self.changed_bytes += len(change.key) + len(change.value or b"")
             owner = self._layout.owner(change.key)
             if owner is not None:
                 self._change(owner, change)

@@ -5,11 +5,22 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/etcd3/compact.go.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Unavailable
+from pybernetes.tasks import until_tick_s
 
 from .etcd import Etcd
+
+HISTORY_BYTES_PER_S = 1 << 20
+"""An interval ends early once this much was written for each of its seconds: 300 MiB by default.
+
+Our store keeps its history in memory, and busy writers would fill its quota within two intervals.
+"""
+
+CHECK_S = 4.0
+"""How often that amount is checked."""
 
 log = get_logger("compaction")
 
@@ -34,15 +45,17 @@ async def compacting_if_full(
         await write()
 
 
-async def compact_regularly(etcd: Etcd, interval_s: float, forget: Callable[[int], None]) -> None:
+async def compact_regularly(
+    etcd: Etcd, interval_s: float, forget: Callable[[int], None], written_bytes: Callable[[], int]
+) -> None:
     """At each interval, compact to the revision of the previous interval, until cancelled.
 
     So every revision can be listed and watched for at least one interval. `forget` is called with
-    the compacted revision.
+    the compacted revision, and `written_bytes` returns the size of all writes so far.
     """
     revision = 0
     while True:
-        await asyncio.sleep(interval_s)
+        await wait_one_interval(interval_s, written_bytes)
         try:
             previous, revision = revision, await etcd.current_revision()
             if previous:
@@ -53,3 +66,14 @@ async def compact_regularly(etcd: Etcd, interval_s: float, forget: Callable[[int
                     log.warning("cleared the store's NOSPACE alarm after compaction")
         except ApiError as error:
             log.warning("cannot compact the store", why=error.message)
+
+
+async def wait_one_interval(interval_s: float, written_bytes: Callable[[], int]) -> None:
+    """Wait until the interval's time has passed, or its share of history was written."""
+    limit_bytes = written_bytes() + interval_s * HISTORY_BYTES_PER_S
+    with suppress(TimeoutError):
+        async with asyncio.timeout(interval_s):
+            while True:
+                await asyncio.sleep(until_tick_s(CHECK_S))
+                if written_bytes() >= limit_bytes:
+                    return

@@ -19,7 +19,6 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..core import trees
 from ..core.watching.entry import Entry, value_of, with_version
-from ..core.watching.lag import Lag
 from ..core.watching.unreadable import decoding_fault
 from ..storage import paths
 from ..storage.allocation import IP_ADDRESSES, Allocation
@@ -33,8 +32,6 @@ from .namespaces import NAMESPACES, check_open, is_certainly_active
 
 RETRY_S = 34.0
 """How long a write is retried on conflicts. Source: requestTimeoutUpperBound."""
-CATCH_UP_S = 1.0
-"""How long a write waits for a late cache. It then goes ahead: a Lease must still be renewed."""
 _ENDPOINTS = Resource("", "v1", "Endpoints", "endpoints", namespaced=True)
 
 
@@ -108,7 +105,6 @@ class Transactor:
         self._etcd = etcd
         self._leases = leases
         self._caches = caches
-        self._lag = Lag()
         self.allocation = allocation
 
     async def write(
@@ -130,7 +126,6 @@ class Transactor:
         network calls belong in these two. All three may raise an ApiError for the client. The
         updates in `charge` are committed together with the object.
         """
-        await self._let_cache_catch_up()
         state = self._read_cache(resource, namespace, name)
         if dry_run:
             await self._read_store(state)
@@ -167,7 +162,9 @@ class Transactor:
                 self._leases.forget()
                 continue
             if revision := _committed_revision(state, transaction, reply):
-                self._lag.acknowledged(revision, cached_revision=self._caches.revision, now_s=now())
+                self._caches.lag.acknowledged(
+                    revision, cached_revision=self._caches.revision, now_s=now()
+                )
                 if charge is not None:
                     charge.stored(revision)
                 await self._worker.committed(resource.group, revision)
@@ -177,12 +174,6 @@ class Transactor:
             if charge is not None:
                 charge.refused(reply.current)
         raise errors.conflict(resource, name, "too many concurrent writes to the object")
-
-    async def _let_cache_catch_up(self) -> None:
-        now_s = asyncio.get_running_loop().time()
-        revision = self._lag.revision_to_await(cached_revision=self._caches.revision, now_s=now_s)
-        if revision:
-            await self._caches.wait_for(revision, CATCH_UP_S)
 
     async def add(self, objects: Sequence[tuple[Resource, Json]]) -> bool:
         """Create complete objects atomically; none are created if any of them exists."""

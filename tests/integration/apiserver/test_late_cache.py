@@ -1,4 +1,4 @@
-"""While the watch of the store is late, reads stay current, writers wait, and /readyz says why."""
+"""While the watch of the store is late, reads stay current, and /readyz says why."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -137,10 +137,6 @@ def test_reads_without_a_resource_version_fall_back_to_the_store(delayed):
     assert "the watch cache is more than 2 s behind the store" in reason.result()[1]
     assert get_text(server, "/livez") == (200, "ok")
 
-    # A write waits for the cache.
-    with ThreadPoolExecutor() as threads:
-        third = threads.submit(create, server, "third")
-        with pytest.raises(TimeoutError):
-            third.result(timeout=0.2)
-        delay.is_open.set()
+    create(server, "third")
+    delay.is_open.set()
     assert names_of(server.request("GET", MAPS)[1]) == ["first", "second", "third"]

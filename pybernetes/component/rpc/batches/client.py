@@ -19,6 +19,9 @@ from pybernetes.transport.status import CODES
 
 from .outbox import Outbox
 
+REQUEST_BYTES_MAX = 16 << 10
+"""A larger request is a plain call. It would gain little, and delay the small ones behind it."""
+
 REOPEN_S = 1.0
 """The pause after a stream has ended."""
 
@@ -46,9 +49,10 @@ class Batcher:
         call_plainly: Any = self._channel.unary_unary(name)
 
         async def call(request: bytes, *, timeout: float) -> Response:
-            if self._stream is not None and self._stream.is_open:
+            if self._stream is None or not self._stream.is_open:
+                self._is_wanted.set()
+            elif len(request) <= REQUEST_BYTES_MAX:
                 return parse(await self._stream.call(name, request, timeout))
-            self._is_wanted.set()
             return parse(await call_plainly(request, timeout=timeout))
 
         return call

@@ -5,8 +5,21 @@ leave it ever further behind. One acknowledged write at a time is timed. If the 
 after LAG_S, new writes wait until the cache has every acknowledged write.
 """
 
+from pybernetes.primitives.dataclass import dataclass
+
 LAG_S = 0.25
 """The cache lacks at most the writes of twice this time: one may just have missed being timed."""
+
+STALLED_S = 3.0
+"""A cache that lacks a write for this long has lost its watch. Writers then stop waiting for it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """What a write waits for."""
+
+    until_revision: int
+    timeout_s: float
 
 
 class Lag:
@@ -24,8 +37,9 @@ class Lag:
             self._timed_revision = self._newest_revision
             self._timed_since_s = now_s
 
-    def revision_to_await(self, *, cached_revision: int, now_s: float) -> int:
-        """Return the revision that the cache should reach before the next write; 0 for none."""
-        if cached_revision < self._timed_revision and now_s - self._timed_since_s > LAG_S:
-            return self._newest_revision
-        return 0
+    def pause(self, *, cached_revision: int, now_s: float) -> Pause | None:
+        """Return the pause before the next write; None if it may start now."""
+        late_s = now_s - self._timed_since_s
+        if cached_revision < self._timed_revision and LAG_S < late_s < STALLED_S:
+            return Pause(until_revision=self._newest_revision, timeout_s=STALLED_S - late_s)
+        return None

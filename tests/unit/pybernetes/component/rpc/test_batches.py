@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import grpc
 import pytest
 
-from pybernetes.component.rpc.batches.client import Batcher
+from pybernetes.component.rpc.batches.client import REQUEST_BYTES_MAX, Batcher
 from pybernetes.component.rpc.batches.outbox import BATCH_BYTES, Outbox
 from pybernetes.component.rpc.batches.servicer import CALLS_MAX, serve_batches
 from pybernetes.component.rpc.channel import dial
@@ -36,7 +36,7 @@ class Lab:
             serve_batches(self.rpc, [ECHO])
 
     async def echo(self, request, context):
-        if request == b"how":  # a plain call has its own deadline
+        if request.startswith(b"how"):  # a plain call has its own deadline
             return b"batched" if context.time_remaining() is None else b"plain"
         if request.startswith(b"refuse"):
             await context.abort(grpc.StatusCode.NOT_FOUND, request.decode())
@@ -103,7 +103,7 @@ async def running(pairs, *, serves_batches=True):
 async def test_each_call_gets_its_own_result_and_is_counted(pairs, serves_batches):
     rng = random.Random(1)
     accepted = [rng.randbytes(rng.randrange(300)) for _ in range(CALLS_MAX + 20)]
-    accepted += [b"", rng.randbytes(BATCH_BYTES - 1), rng.randbytes(3 * BATCH_BYTES)]
+    accepted += [b"", *(rng.randbytes(REQUEST_BYTES_MAX) for _ in range(100))]
     refused = {b"refuse %d" % number: ("NOT_FOUND", f"refuse {number}") for number in range(20)}
     requests = [*accepted, *refused]
     rng.shuffle(requests)
@@ -113,6 +113,12 @@ async def test_each_call_gets_its_own_result_and_is_counted(pairs, serves_batche
     assert results == [refused.get(request, request) for request in requests]
     failures = {grpc.StatusCode.NOT_FOUND: len(refused)}
     assert lab.counts() == (before + len(requests), before + len(accepted), failures)
+
+
+async def test_large_request_is_a_plain_call(pairs):
+    async with running(pairs) as lab:
+        assert await lab.call(b"how".ljust(REQUEST_BYTES_MAX)) == b"batched"
+        assert await lab.call(b"how".ljust(REQUEST_BYTES_MAX + 1)) == b"plain"
 
 
 async def test_slow_or_cancelled_call_does_not_hold_up_others(pairs):

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from pybernetes.services.apiserver.core.watching.lag import LAG_S, Lag
+from pybernetes.services.apiserver.core.watching.lag import LAG_S, STALLED_S, Lag, Pause
 
 TICK_S = 0.01
 
@@ -20,8 +20,8 @@ def simulate(rng, *, writes_max, cached_per_tick):
         cached = min(len(written_at_s), cached + cached_per_tick)
         if cached < len(written_at_s):
             oldest_s = max(oldest_s, now_s - written_at_s[cached])
-        if cached >= awaited:
-            awaited = lag.revision_to_await(cached_revision=cached, now_s=now_s)
+        if cached >= awaited and (pause := lag.pause(cached_revision=cached, now_s=now_s)):
+            awaited = pause.until_revision
         if cached < awaited:
             waiting_ticks += 1
             continue
@@ -41,3 +41,11 @@ def test_slow_cache_lacks_at_most_the_writes_of_two_intervals(seed, writes_max):
 def test_no_writer_waits_for_a_cache_that_keeps_up():
     _, waiting_ticks = simulate(random.Random(1), writes_max=10, cached_per_tick=7)
     assert waiting_ticks == 0
+
+
+def test_writers_give_up_on_a_stalled_cache():
+    lag = Lag()
+    lag.acknowledged(5, cached_revision=4, now_s=100)
+    lag.acknowledged(6, cached_revision=4, now_s=100)
+    assert lag.pause(cached_revision=4, now_s=101) == Pause(6, timeout_s=STALLED_S - 1)
+    assert lag.pause(cached_revision=4, now_s=100 + STALLED_S) is None

@@ -1,0 +1,45 @@
+"""Makes overload slow the writers, and nobody else.
+
+Clients' writes queue here before their expensive part, for two reasons:
+
+- An iteration of the event loop runs every request that has arrived. With hundreds of busy writers
+  it would take a second, and a read or a watch event needs several iterations. So only a few
+  writes start in each.
+- The watch cache must keep up. While it is late, no write starts; `core/watching/lag.py` decides.
+
+A write that has started holds nothing, so a slow webhook blocks no other.
+"""
+
+import asyncio
+
+from pybernetes.machinery.resource import Resource
+
+from ..storage.cache import Caches
+
+STARTS_PER_ITERATION = 4
+
+_UNPACED_GROUPS = frozenset(
+    {"coordination.k8s.io", "authentication.k8s.io", "authorization.k8s.io"}
+)
+"""Leases are heartbeats, and reviews store nothing."""
+
+
+class Pacing:
+    """The queue of writes that have not started."""
+
+    def __init__(self, caches: Caches) -> None:
+        self._caches = caches
+        self._starts = asyncio.Semaphore(STARTS_PER_ITERATION)
+
+    async def wait(self, resource: Resource) -> None:
+        """Return when a write may start, which is at once unless the server is overloaded."""
+        if resource.group in _UNPACED_GROUPS:
+            return
+        loop = asyncio.get_running_loop()
+        caches = self._caches
+        await self._starts.acquire()
+        try:
+            if pause := caches.lag.pause(cached_revision=caches.revision, now_s=loop.time()):
+                await caches.wait_for(pause.until_revision, pause.timeout_s)
+        finally:
+            loop.call_soon(self._starts.release)
