@@ -238,6 +238,7 @@ bench-ratios: export PATH := $(CURDIR)/.clients/bin:$(PATH)
 bench-ratios: BENCH = $(BIN)/python tests/benchmarks/bench_
 bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, an hour)
 	$(BENCH)kubernetes.py
+	$(BENCH)kubernetes.py --transports
 	$(BENCH)cluster.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)copies.py

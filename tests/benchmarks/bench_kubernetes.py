@@ -12,7 +12,7 @@ from contextlib import contextmanager
 
 from tests.benchmarks.bench_machines import MIB, PAGE_BYTES, new_lab, resident_pages
 from tests.benchmarks.network_lab import until
-from tests.benchmarks.results import record_cluster, version
+from tests.benchmarks.results import record, record_cluster, version
 from tests.support.machines.api import NAMESPACE, local_request
 from tests.support.machines.clusters import IMAGE, RUNTIME, busybox_archive
 from tests.support.machines.kubernetes_machine import KubernetesMachine, programs
@@ -55,10 +55,12 @@ def run_pod(machine: Machine, name: str) -> None:
     machine.kubectl("wait", f"pod/{name}", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s")
 
 
-def measure(*, is_peer: bool) -> list[float]:
+def measure(*, is_peer: bool, transport: str = "") -> list[float]:
     """Return the values of UNITS on a new machine."""
     values: list[float] = []
     with new_lab() as lab:
+        if transport:
+            lab.env["PYBERNETES_TRANSPORT"] = transport
         machine = lab.add_with_kubernetes("one") if is_peer else lab.add("one")
         (machine.directory / "image.tar").write_bytes(busybox_archive())
         if isinstance(machine, KubernetesMachine):
@@ -80,10 +82,27 @@ def measure(*, is_peer: bool) -> list[float]:
         return [*values, len(pages) * PAGE_BYTES / MIB]
 
 
+def compare_transports(rounds: int) -> None:
+    on_grpcio = []
+    on_h2 = []
+    for _ in range(rounds):
+        on_grpcio.append(measure(is_peer=False, transport="grpcio"))
+        on_h2.append(measure(is_peer=False, transport="h2"))
+    for at, (title, unit) in enumerate(UNITS.items()):
+        ours = [values[at] for values in on_grpcio]
+        theirs = [values[at] for values in on_h2]
+        record(f"on grpcio: {title}", unit, ours, theirs, peer="ours on h2", transport="grpcio")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
-    rounds = parser.parse_args().rounds
+    parser.add_argument("--transports", action="store_true", help="compare grpcio with h2 instead")
+    arguments = parser.parse_args()
+    rounds = arguments.rounds
+    if arguments.transports:
+        compare_transports(rounds)
+        return
     if missing := unmet("kubelet", "busybox"):
         sys.exit(remedy(missing))
     peer = f"Kubernetes {version(programs() / 'kubelet')} on containerd"
