@@ -1,11 +1,10 @@
-"""Derives a cluster's processes from its spec: names, flags, certificates. Pure."""
+"""Derives a cluster's processes from its spec: names, flags, addresses. Pure."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 from pybernetes.contracts import metrics_targets
 from pybernetes.contracts.metrics_targets import Target
-from pybernetes.contracts.signers import PROXY_HOSTS, PROXY_USER
 from pybernetes.primitives.dataclass import dataclass
 
 from .spec import LOOPBACK, ClusterSpec
@@ -70,18 +69,6 @@ TOLERATION_S = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Certificate:
-    """A certificate that a cluster needs, and its subject."""
-
-    file_name: str
-    user: str
-    groups: tuple[str, ...] = ()
-    hosts: tuple[str, ...] = ()
-    authority: str = ""
-    """The subdirectory of pki/ with the CA that signs it."""
-
-
-@dataclass(frozen=True, slots=True)
 class Process:
     """One process: its program, its flags, and its health check address."""
 
@@ -112,71 +99,6 @@ def host_of(spec: ClusterSpec, listener: str) -> str:
     """Return the IP address of a listener, other than a node's."""
     is_external = spec.machine and (listener == MACHINE or listener.endswith("-peer"))
     return spec.api_address if is_external else LOOPBACK
-
-
-def worker_certificates(spec: ClusterSpec, machine_id: str) -> list[Certificate]:
-    """Return a worker's certificates. They have no name or address that the worker chose."""
-    return [
-        Certificate("node-1", f"system:node:{spec.machine}", ("system:nodes",), (spec.node_ip(1),)),
-        Certificate("proxy", PROXY_USER + machine_id, hosts=PROXY_HOSTS),
-    ]
-
-
-def certificates(spec: ClusterSpec) -> list[Certificate]:
-    """Return every certificate on this machine."""
-    if spec.worker:
-        return worker_certificates(spec, "")
-    local = (LOOPBACK, "localhost")
-    machine = (spec.api_address,) if spec.machine else ()
-    service_names = ("kubernetes", "kubernetes.default", "kubernetes.default.svc")
-    apiserver_hosts = (
-        *local,
-        *service_names,
-        f"kubernetes.default.svc.{spec.cluster_domain}",
-        spec.kubernetes_address,
-        spec.node_ip(1),
-        *((spec.api_address,) if spec.api_address != LOOPBACK else ()),
-        *filter(None, spec.tls_sans.split(",")),
-    )
-    return [
-        # Differs: kubeadm binds its admin through RBAC; see docs/security.md for the reason.
-        Certificate("admin", "kubernetes-admin", ("system:masters",)),
-        *(
-            Certificate(
-                f"store-{i}",
-                member_name(spec, i),
-                hosts=(*local, f"store-{i}", *machine),
-                authority=STORE_CA_DIRECTORY,
-            )
-            for i in _count(spec.stores)
-        ),
-        Certificate(STORE_CLIENT, "kube-apiserver-etcd-client", authority=STORE_CA_DIRECTORY),
-        Certificate(STORE_PROBE, "kube-etcd-healthcheck-client", authority=STORE_CA_DIRECTORY),
-        Certificate("apiserver", "kube-apiserver", ("system:masters",), apiserver_hosts),
-        *(
-            Certificate(each, f"system:{name}", hosts=(*local, f"{name}.kube-system.svc"))
-            for name, each in COMPONENTS.items()
-        ),
-        *(
-            Certificate(
-                f"node-{i}",
-                f"system:node:{spec.node_name(i)}",
-                ("system:nodes",),
-                (*local, spec.node_name(i), spec.node_ip(i)),
-            )
-            for i in _count(spec.node_slots)
-        ),
-        *(
-            Certificate(name, f"system:{user}", ("system:masters",), hosts=local)
-            for name, user in ((SIMULATED, "simulated-nodes"), (AUTOSCALER, "cluster-autoscaler"))
-            if name in listeners(spec)
-        ),
-        *(
-            [Certificate(MACHINE, MACHINE_USER, ("system:masters",), (MACHINES_NAME,))]
-            if spec.machine
-            else []
-        ),
-    ]
 
 
 def processes(spec: ClusterSpec) -> list[Process]:
@@ -414,6 +336,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
         *((f"--workers={workers}",) if workers or spec.is_large else ()),
         f"--etcd-servers={store_endpoints(spec)}",
+        *(("--external-etcd=true",) if spec.etcd_servers else ()),
         f"--service-cidr={spec.service_cidrs}",
         f"--load-balancer-cidr={spec.load_balancer_range}",
         *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),

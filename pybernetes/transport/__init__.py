@@ -18,9 +18,9 @@ the event loop, without threads, and writes once per loop iteration.
 
 `ServerConnection` is HTTP/2 alone, for other protocols.
 
-Framing is libnghttp2's (ADR 12). grpcio supplies types and status codes, and is the alternative
-transport (ADR 27). For failover, `connector.py` reads the API servers from a file, and leaves one
-that is silent.
+Framing is libnghttp2's, and grpcio supplies types and status codes. ADR 47 says where each
+implementation is used. For failover, `connector.py` reads the API servers from a file, and leaves
+one that is silent.
 """
 
 from collections.abc import Callable

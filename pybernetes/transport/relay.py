@@ -11,7 +11,9 @@ import os
 import secrets
 import socket
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from functools import partial
+from pathlib import Path
 from typing import Final, cast
 
 from pybernetes.linux import IS_LINUX
@@ -33,21 +35,28 @@ def _random_name() -> str:
     return f"pybernetes-grpc-{secrets.token_hex(16)}"
 
 
-def _bind_privately(bind: Callable[[str], object]) -> int:
-    """Have the server bind a Unix socket, and return a descriptor that is the only way to it.
+def _bind_privately(bind: Callable[[str], object], resources: ExitStack) -> str:
+    """Have the server bind a Unix socket; return an address that only this process can use.
 
-    The file is removed at once, so no other process can connect, and a crash leaves nothing behind.
+    The file is removed at once, so a crash leaves nothing behind. Raises OSError.
     """
-    if not IS_LINUX:
-        raise OSError("serving with grpcio needs Linux")
+
+    def open_path(path: str | Path) -> str:
+        descriptor = os.open(path, os.O_PATH)
+        resources.callback(os.close, descriptor)
+        return f"/proc/self/fd/{descriptor}"
+
     with temporary_directory() as directory:
-        directory_descriptor = os.open(directory, os.O_RDONLY)
-        try:
-            short_path = f"/proc/self/fd/{directory_descriptor}/{_random_name()}"
-            bind(f"unix:{short_path}")
-            return os.open(short_path, os.O_PATH)
-        finally:
-            os.close(directory_descriptor)
+        short_path = f"{open_path(directory)}/grpc"  # a socket's address has at most 107 bytes
+        bind(f"unix:{short_path}")
+        return open_path(short_path)
+
+
+def _bind_abstract(bind: Callable[[str], object]) -> str:
+    """Like `_bind_privately`, but other processes can connect. Their calls are refused."""
+    name = _random_name()
+    bind(SCHEME + name)
+    return "\0" + name
 
 
 class Relay:
@@ -55,7 +64,15 @@ class Relay:
 
     def __init__(self, bind: Callable[[str], object]) -> None:
         """`bind` makes the server listen on a gRPC address. Raises OSError."""
-        self._socket_descriptor: int | None = _bind_privately(bind)
+        if not IS_LINUX:
+            raise OSError("serving with grpcio needs Linux")
+        self._resources = ExitStack()
+        try:
+            self.address = _bind_privately(bind, self._resources)
+        except (OSError, RuntimeError) as error:  # grpcio raises the second
+            # A service must also start on a full or read-only disk.
+            log.warning("cannot create a private socket; using an abstract one", error=str(error))
+            self.address = _bind_abstract(bind)
         self.check: Check | None = None
         """Authenticates every call whose client has no certificate."""
         self._connections: dict[str, RelayedConnection] = {}
@@ -87,9 +104,7 @@ class Relay:
                 connection.abort()
         if self._connecting:
             await asyncio.wait(self._connecting)
-        if self._socket_descriptor is not None:
-            os.close(self._socket_descriptor)
-            self._socket_descriptor = None
+        self._resources.close()
 
     def opened(self, connection: "RelayedConnection") -> None:
         """Connect a client to the server."""
@@ -111,8 +126,7 @@ class Relay:
             with socket.socket(socket.AF_UNIX) as inner:
                 inner.setblocking(False)
                 inner.bind("\0" + connection.name)
-                # Unix sockets connect at once, or fail.
-                inner.connect(f"/proc/self/fd/{self._socket_descriptor}")
+                inner.connect(self.address)  # Unix sockets connect at once, or fail
                 connected = socket.socket(fileno=inner.detach())
             await loop.create_unix_connection(partial(_ServerEnd, connection), sock=connected)
         except OSError as error:

@@ -12,6 +12,7 @@ from pybernetes.component.config import checking
 from pybernetes.component.ids import Ids, SystemIds
 from pybernetes.component.metrics import Metrics
 from pybernetes.component.rpc.server import RpcServer
+from pybernetes.component.rpc.transports import pair_for
 from pybernetes.component.run import Service
 from pybernetes.component.tls import TlsFiles, tls_files
 from pybernetes.contracts import metrics_targets
@@ -227,7 +228,8 @@ def _storage(
 ) -> tuple[Etcd, Caches]:
     layout = paths.Layout(served.stored)
     vault = optional.vault(config, layout, clock, ids, tasks)
-    etcd = Etcd(config.etcd_servers, tls, timings=Timings(layout.owner), vault=vault)
+    pair = pair_for(is_third_party=config.external_etcd)
+    etcd = Etcd(config.etcd_servers, tls, pair=pair, timings=Timings(layout.owner), vault=vault)
     tasks.create_task(etcd.run_batches(), name="store-batches")
     return etcd, Caches(etcd, layout, partial(_fields_of, served))
 

@@ -59,6 +59,9 @@ class Config(FlowControlOptions):
     etcd_key: Path | None = option(
         None, "private key for --etcd-cert (PEM)", alias="--etcd-keyfile"
     )
+    external_etcd: bool = option(
+        False, "--etcd-servers is not the built-in store, so call it through h2 on either transport"
+    )
     tls_ca: Path | None = option(
         None, "CA certificate that verifies clients and node agents (PEM)", alias="--client-ca-file"
     )
@@ -145,7 +148,9 @@ class Config(FlowControlOptions):
     )
     feature_gates: tuple[str, ...] = option((), "feature gates, as NAME=true or NAME=false")
     compaction_interval_s: float = option(
-        300.0, "seconds between compactions of the store's history; 0 disables them", minimum=0
+        300.0,
+        "maximum seconds between compactions of the store's history; 0 disables them",
+        minimum=0,
     )
     etcd_compaction_interval: str = option(
         "", "overrides --compaction-interval-s with a duration, such as 5m"

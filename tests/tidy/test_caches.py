@@ -10,6 +10,7 @@ UNWEIGHED = re.compile(r"@cache\b|(?<![\w.])cache\(|functools\.cache\b|\blru_cac
 FIXED_KEYS = {
     "pybernetes/cel/environment.py": "our own sets of libraries",
     "pybernetes/component/config.py": "our own configuration classes",
+    "pybernetes/component/rpc/grpcio_channel.py": "one entry",
     "pybernetes/component/tls.py": "the process's own files",
     "pybernetes/console/static_files.py": "our own files",
     "pybernetes/diagnosis/core/gateway_objects.py": "the Gateway API's resources",

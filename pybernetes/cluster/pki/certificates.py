@@ -21,8 +21,9 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import replace_file
 
 from .. import forks
-from ..plan import CA_NAMES, ROTATION, SIGNING_KEY, certificates
+from ..plan import CA_NAMES, ROTATION, SIGNING_KEY
 from ..spec import LOOPBACK, ClusterError, ClusterSpec
+from .subjects import certificates
 
 CHECK_FILE = "checked.json"
 ADMIN = "admin"

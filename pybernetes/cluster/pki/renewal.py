@@ -12,7 +12,7 @@ from pybernetes.machinery import timestamps
 
 from .. import forks, plan
 from ..spec import ClusterSpec
-from . import certificates
+from . import certificates, subjects
 
 RETRY_MAX_S = 60.0
 """The retry delay after a failure, such as a full disk; at most a tenth of the lifetime."""
@@ -69,7 +69,7 @@ def expiry(spec: ClusterSpec) -> dict[str, str]:
     """Return when the first certificate and the first CA expire; "" where one is unreadable."""
     leaves = (
         spec.pki / certificate.authority / f"{certificate.file_name}.crt"
-        for certificate in plan.certificates(spec)
+        for certificate in subjects.certificates(spec)
     )
     cas = (
         spec.pki / directory / "ca.crt" for directory in ([""] if spec.worker else plan.CA_NAMES)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from pybernetes.tasks import leaves
 from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.limits import Limits
 from pybernetes.transport.listener import Listener, listen, port_of
@@ -99,9 +100,11 @@ class GrpcioServer(grpc.GenericRpcHandler):
             raise
         except grpc.aio.AbortError:
             raise
-        except grpc.aio.InternalError:  # a write to a client that has just left
-            is_cancelled = True
         except Exception as error:
+            # grpc.aio raises these for a write after the client has left or the server stopped.
+            is_cancelled = all(isinstance(leaf, grpc.aio.BaseError) for leaf in leaves(error))
+            if is_cancelled:
+                raise asyncio.CancelledError from error
             await context.abort(*self._failure(error, method.name))
         finally:
             method.ended(grpc.StatusCode.CANCELLED if is_cancelled else _status_of(context))

@@ -17,7 +17,7 @@ class Pair(StrEnum):
     """A gRPC implementation: a server and a channel. The two implementations interoperate."""
 
     H2 = "h2"
-    """`pybernetes.transport`, at a twentieth of grpc.aio's cost."""
+    """`pybernetes.transport`, which needs less CPU."""
     GRPCIO = "grpcio"
     """grpc.aio, which needs no ngh2."""
 
@@ -57,7 +57,8 @@ def requested_pair() -> Pair | None:
 def pair_for(*, is_third_party: bool) -> Pair:
     """Return the implementation for a peer.
 
-    The choice is about calls between our own services. Plugins, runtimes and probed containers get
-    the same requests, and cause the same error messages, in every cluster.
+    The choice is about calls between our own services. Plugins, runtimes, probed containers and
+    etcd must work alike in every cluster, and grpcio differs in its headers, its error messages and
+    the certificates that it accepts.
     """
     return default_pair() if is_third_party else chosen_pair()

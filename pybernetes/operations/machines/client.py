@@ -11,7 +11,7 @@ import grpc
 import pybernetes
 from pybernetes.client.calls import api_error
 from pybernetes.cluster import plan
-from pybernetes.cluster.pki import renewal, rotation_state
+from pybernetes.cluster.pki import renewal, rotation_state, subjects
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial, fail_over
 from pybernetes.component.trust import TlsFiles
@@ -93,7 +93,7 @@ def certificates(spec: ClusterSpec) -> dict[str, bytes]:
     if not spec.worker:
         return {}
     files = {CA: (spec.pki / CA).read_bytes()}
-    for each in plan.certificates(spec):
+    for each in subjects.certificates(spec):
         path = spec.pki / f"{each.file_name}.crt"
         files[path.name] = _new_public_key(path) if _next_key(path).exists() else path.read_bytes()
     rotation = spec.pki / plan.ROTATION

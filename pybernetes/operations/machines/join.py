@@ -17,7 +17,7 @@ from typing import Final
 import orjson
 
 from pybernetes.cluster import launch, plan, store_data
-from pybernetes.cluster.pki import issuer, renewal
+from pybernetes.cluster.pki import issuer, renewal, subjects
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.trust import TlsFiles, insecure_context
@@ -181,7 +181,7 @@ async def _join(
         if spec.worker:
             keys = {
                 f"{each.file_name}.crt": issuer.public_key(spec.pki / f"{each.file_name}.key")
-                for each in plan.certificates(spec)
+                for each in subjects.certificates(spec)
             }
             (spec.pki / plan.ROTATION).unlink(missing_ok=True)  # a restore may have undone it
             sync = pb.SyncRequest(

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 
 from pybernetes.cluster import plan
-from pybernetes.cluster.pki import issuer, rotation_state
+from pybernetes.cluster.pki import issuer, rotation_state, subjects
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import BadRequest
 
@@ -25,7 +25,7 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
     bundle = (worker.pki / CA).read_bytes()
     replaced = {} if files.get(CA) == bundle else {CA: bundle}
     ca, lifetime = issuer.make_ca(worker.pki), timedelta(seconds=worker.certificate_lifetime_s)
-    for each in plan.worker_certificates(worker, id):
+    for each in subjects.worker_certificates(worker, id):
         name = f"{each.file_name}.crt"
         try:
             old = files.get(name, b"")

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 
+from pybernetes.component.rpc.transports import Pair
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import (
     NO_QUORUM,
@@ -145,6 +146,7 @@ class Etcd:
         servers: Sequence[str],
         tls: TlsFiles | None,
         *,
+        pair: Pair | None = None,
         rng: random.Random | None = None,
         timings: Timings | None = None,
         vault: "Transformer | None" = None,
@@ -152,7 +154,7 @@ class Etcd:
         """`vault` encrypts and decrypts the stored values."""
         self.timings = timings or Timings()
         self.vault = vault
-        self._members = [Member(address, tls) for address in servers]
+        self._members = [Member(address, tls, pair) for address in servers]
         self.member_count = len(servers)
         self.has_quorum = True
         """Whether the store has quorum.

@@ -7,6 +7,7 @@ import grpc
 
 from pybernetes.component.rpc.batches.client import Batcher
 from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.transports import Pair
 from pybernetes.component.tls import TlsFiles
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
@@ -18,9 +19,9 @@ ATTEMPT_TIMEOUT_S = 1.5
 class Member:
     """One member of the store: its channel, and the stubs on it."""
 
-    def __init__(self, address: str, tls: TlsFiles | None) -> None:
+    def __init__(self, address: str, tls: TlsFiles | None, pair: Pair | None) -> None:
         self.address = address
-        self.channel = dial(address, tls)
+        self.channel = dial(address, tls, pair=pair)
         self.kv = pb_grpc.KVStub(self.channel)
         self.batcher = Batcher(self.channel)
         self.txn = self.batcher.method("/etcdserverpb.KV/Txn", pb.TxnResponse.FromString)

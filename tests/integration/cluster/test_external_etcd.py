@@ -39,3 +39,27 @@ def test_objects_are_stored_in_etcd_and_bad_flags_change_nothing(lab):
     machine.pybernetes("down")
     machine.run("etcdctl", "del", "--prefix", "/registry/", env=env)
     assert "it is empty" in error_of(machine, "up", f"{servers},{servers.partition('=')[2]}")
+
+
+@pytest.mark.needs("openssl")
+def test_etcd_may_have_a_certificate_that_grpcio_refuses(lab):
+    machine = lab.add("one")
+    cert = lab.directory / "etcd.crt"
+    key = lab.directory / "etcd.key"
+    url = "https://127.0.0.1:2379"
+    request = "req -x509 -newkey ed25519 -nodes -subj /CN=etcd -addext subjectAltName=IP:127.0.0.1"
+    machine.run("openssl", *request.split(), "-keyout", key, "-out", cert)
+    machine.start(
+        "etcd",
+        f"--data-dir={machine.directory / 'etcd'}",
+        f"--listen-client-urls={url}",
+        f"--advertise-client-urls={url}",
+        f"--cert-file={cert}",
+        f"--key-file={key}",
+    )
+    health = ("etcdctl", f"--endpoints={url}", f"--cacert={cert}", "endpoint", "health")
+    until(lambda: machine.attempt(*health).returncode, 0)
+
+    tls_flags = (f"--etcd-cafile={cert}", f"--etcd-certfile={cert}", f"--etcd-keyfile={key}")
+    machine.pybernetes("up", "--transport=grpcio", f"--etcd-servers={url}", *tls_flags, RUNTIME)
+    assert machine.kubectl("create", "configmap", "kept", "-o=name") == "configmap/kept\n"

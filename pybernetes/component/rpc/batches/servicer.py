@@ -23,16 +23,17 @@ CALLS_MAX = 512
 def serve_batches(rpc: RpcServer, method_names: Collection[str]) -> None:
     """Let clients batch these unary methods, which must be registered already."""
     methods = {method.name: method for method in rpc.methods() if method.name in method_names}
-    pb_grpc.add_BatchesServicer_to_server(_Servicer(rpc, methods), rpc.server)
+    servicer: Any = _Servicer(rpc, methods)  # the stubs know only streams that yield
+    pb_grpc.add_BatchesServicer_to_server(servicer, rpc.server)
     rpc.add(pb.DESCRIPTOR.services_by_name["Batches"].full_name)
 
 
-class _Servicer(pb_grpc.BatchesServicer):
+class _Servicer:
     def __init__(self, rpc: RpcServer, methods: dict[str, Method]) -> None:
         self._rpc = rpc
         self._methods = methods
 
-    async def Exchange(self, request_iterator: AsyncIterator[pb.Calls], context: Context) -> Any:
+    async def Exchange(self, request_iterator: AsyncIterator[pb.Calls], context: Context) -> None:
         """Serve one client, until it has half-closed the stream and has all results."""
         outbox = Outbox[pb.Result]()
         room = asyncio.Semaphore(CALLS_MAX)

@@ -102,6 +102,16 @@ async def test_private_socket_cannot_be_reached_by_a_name(tmp_path: Path, monkey
         assert await identify(port.dial(None)) == "nobody at ipv4:127.0.0.1"
 
 
+async def test_without_a_temporary_directory_only_relayed_calls_are_served(
+    tmp_path: Path, monkeypatch
+) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
+    async with shared(tmp_path) as port:
+        assert await identify(port.dial(None)) == "nobody at ipv4:127.0.0.1"
+        address = port.rpc.relay.address.replace("\0", "unix-abstract:")
+        assert await identify(grpc.aio.insecure_channel(address, OPTIONS)) == "UNAUTHENTICATED"
+
+
 async def test_call_in_flight_finishes_during_drain(tmp_path: Path) -> None:
     message = bytes(range(256))
     async with shared(tmp_path) as port, port.dial(port.files) as channel:

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from pybernetes.cluster import plan, ports
+from pybernetes.cluster.pki import subjects
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
@@ -177,7 +178,7 @@ def machine(directory, **fields):
 def test_a_worker_runs_no_control_plane_and_gets_only_local_sans():
     spec = machine(Path("/d"), worker=True, stores=0, first_subnet=7)
     assert [each.name for each in plan.processes(spec)] == ["machine", "proxy", "node-1"]
-    assert [(each.user, each.hosts) for each in plan.worker_certificates(spec, "id")] == [
+    assert [(each.user, each.hosts) for each in subjects.worker_certificates(spec, "id")] == [
         ("system:node:m", ("10.244.7.1",)),
         ("system:kube-proxy:id", ("127.0.0.1", "localhost")),
     ]

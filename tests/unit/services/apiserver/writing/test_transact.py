@@ -15,6 +15,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.services.apiserver.controllers.service_repair import Repair
 from pybernetes.services.apiserver.core.allocators import NodePorts
 from pybernetes.services.apiserver.core.watching.entry import Entry, with_version
+from pybernetes.services.apiserver.core.watching.lag import Lag
 from pybernetes.services.apiserver.core.watching.selection import Selection
 from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache
 from pybernetes.services.apiserver.storage import paths
@@ -88,6 +89,7 @@ class FakeCaches:
 
     def __init__(self, catch_up: Callable[[], None]) -> None:
         self.revision = 0
+        self.lag = Lag()
         self.claims: set[str] = set()
         self.unreadable = UnreadableObjects()
         self._caches: dict[str, WatchCache] = {}
