@@ -48,9 +48,9 @@ def until_cancelled(requests):
 
 @pytest.fixture(
     params=[
-        ("pybernetes", "grpcio"),
-        pytest.param(("pybernetes", "h2"), marks=pytest.mark.long),
-        pytest.param(("etcd", "grpcio"), marks=[pytest.mark.long, pytest.mark.needs("etcd")]),
+        pytest.param(("pybernetes", "grpcio"), marks=pytest.mark.core),
+        ("pybernetes", "h2"),
+        pytest.param(("etcd", "grpcio"), marks=pytest.mark.needs("etcd")),
     ],
     ids="-".join,
 )

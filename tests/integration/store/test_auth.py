@@ -7,6 +7,8 @@ from pathlib import Path
 import grpc
 import pytest
 
+from pybernetes.rpc.batches import v1_pb2 as batches_pb
+from pybernetes.rpc.batches import v1_pb2_grpc as batches_grpc
 from pybernetes.rpc.etcd import election_pb2, election_pb2_grpc, lock_pb2, lock_pb2_grpc
 from pybernetes.rpc.etcd import rpc_auth_pb2 as ap
 from pybernetes.rpc.etcd import rpc_auth_pb2_grpc as ap_grpc
@@ -219,3 +221,17 @@ def test_client_certificate_authenticates_unless_a_token_is_sent(tmp_path: Path)
         with pytest.raises(AssertionError, match="password was given for no password user"):
             store.etcdctl("--user=s1:pw", "get", "a")
         assert as_root(store, "get", "b", "--print-value-only") == "v\n"
+
+
+def test_each_batched_call_is_authorized(channel: grpc.Channel) -> None:
+    def errors_of(metadata: Token) -> dict[int, str]:
+        batch = batches_pb.Calls()
+        for number, key in enumerate((b"a/1", b"secret")):
+            request = pb.RangeRequest(key=key).SerializeToString()
+            batch.calls.add(id=number, method="/etcdserverpb.KV/Range", request=request)
+        exchange = batches_grpc.BatchesStub(channel).Exchange
+        messages = exchange(iter([batch]), timeout=TIMEOUT_S, metadata=metadata)
+        return {result.id: result.details for message in messages for result in message.results}
+
+    assert errors_of(token(channel, "ann", "ann")) == {0: "", 1: "etcdserver: permission denied"}
+    assert errors_of(()) == dict.fromkeys((0, 1), "etcdserver: user name is empty")

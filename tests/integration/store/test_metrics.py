@@ -17,8 +17,9 @@ from tests.support.local_store import LocalStore, local_store
 TIMEOUT_S = 30.0
 
 
-@pytest.fixture
-def store(tmp_path: Path) -> Iterator[LocalStore]:
+@pytest.fixture(params=["h2", "grpcio"])
+def store(tmp_path: Path, request, monkeypatch) -> Iterator[LocalStore]:
+    monkeypatch.setenv("PYBERNETES_TRANSPORT", request.param)
     with local_store(tmp_path, "--quota-backend-bytes=100000", members=3, start=False) as store:
         for member in store.members:
             member.flags += (f"--metrics-listen=127.0.0.1:{free_port()}",)
