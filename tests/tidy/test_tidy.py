@@ -24,6 +24,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/testbed/explore/run.py": "an invariant is the user's code",
     "pybernetes/cluster/forks.py": "the outermost frame of a forked process",
     "pybernetes/cluster/in_process.py": "a service's outermost frame, as a task",
+    "pybernetes/component/rpc/batches/servicer.py": "one call: the error becomes its status",
     "pybernetes/component/rpc/grpcio_server.py": "the RPC boundary",
     "pybernetes/component/run.py": "the process's outermost frame",
     "pybernetes/console/live.py": "the shared model: its views raise the error",

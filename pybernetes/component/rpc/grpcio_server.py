@@ -81,7 +81,9 @@ class GrpcioServer(grpc.GenericRpcHandler):
         if method not in self._handlers:
             factory = _HANDLER_FACTORIES[method.streams_requests, method.streams_responses]
             serve = partial(self._serve, method)
-            self._handlers[method] = factory(serve, method.parse, method.format)
+            # `_respond` parses a single request, so that `_serve` handles a malformed one.
+            parse = method.parse if method.streams_requests else None
+            self._handlers[method] = factory(serve, parse, method.format)
         return self._handlers[method]
 
     async def _serve(self, method: Method, request: Any, context: Any) -> Any:
@@ -112,6 +114,8 @@ class GrpcioServer(grpc.GenericRpcHandler):
 
 async def _respond(method: Method, request: Any, context: Any) -> Any:
     """Run a method; return its only response, or None once it has written a stream of them."""
+    if not method.streams_requests:
+        request = method.parse(request)
     responses = method.behaviour(request, context)
     if not hasattr(responses, "__aiter__"):
         return await responses

@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fpybernetes/rpc/batches/v1.proto\x12\x15pybernetes.batches.v1\"3\n\x05\x43\x61lls\x12*\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x1b.pybernetes.batches.v1.Call\"3\n\x04\x43\x61ll\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x0f\n\x07request\x18\x03 \x01(\x0c\"9\n\x07Results\x12.\n\x07results\x18\x01 \x03(\x0b\x32\x1d.pybernetes.batches.v1.Result\"E\n\x06Result\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x10\n\x08response\x18\x02 \x01(\x0c\x12\x0c\n\x04\x63ode\x18\x03 \x01(\r\x12\x0f\n\x07\x64\x65tails\x18\x04 \x01(\t2W\n\x07\x42\x61tches\x12L\n\x08\x45xchange\x12\x1c.pybernetes.batches.v1.Calls\x1a\x1e.pybernetes.batches.v1.Results(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fpybernetes/rpc/batches/v1.proto\x12\x15pybernetes.batches.v1\"3\n\x05\x43\x61lls\x12*\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x1b.pybernetes.batches.v1.Call\"`\n\x04\x43\x61ll\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x0f\n\x07request\x18\x03 \x01(\x0c\x12\x12\n\ndeadline_s\x18\x04 \x01(\x01\x12\x17\n\x0fis_cancellation\x18\x05 \x01(\x08\"H\n\x07Results\x12.\n\x07results\x18\x01 \x03(\x0b\x32\x1d.pybernetes.batches.v1.Result\x12\r\n\x05now_s\x18\x02 \x01(\x01\"E\n\x06Result\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x10\n\x08response\x18\x02 \x01(\x0c\x12\x0c\n\x04\x63ode\x18\x03 \x01(\r\x12\x0f\n\x07\x64\x65tails\x18\x04 \x01(\t2W\n\x07\x42\x61tches\x12L\n\x08\x45xchange\x12\x1c.pybernetes.batches.v1.Calls\x1a\x1e.pybernetes.batches.v1.Results(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -24,11 +24,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CALLS']._serialized_start=58
   _globals['_CALLS']._serialized_end=109
   _globals['_CALL']._serialized_start=111
-  _globals['_CALL']._serialized_end=162
-  _globals['_RESULTS']._serialized_start=164
-  _globals['_RESULTS']._serialized_end=221
-  _globals['_RESULT']._serialized_start=223
-  _globals['_RESULT']._serialized_end=292
-  _globals['_BATCHES']._serialized_start=294
-  _globals['_BATCHES']._serialized_end=381
+  _globals['_CALL']._serialized_end=207
+  _globals['_RESULTS']._serialized_start=209
+  _globals['_RESULTS']._serialized_end=281
+  _globals['_RESULT']._serialized_start=283
+  _globals['_RESULT']._serialized_end=352
+  _globals['_BATCHES']._serialized_start=354
+  _globals['_BATCHES']._serialized_end=441
 # @@protoc_insertion_point(module_scope)

@@ -27,8 +27,8 @@ class BatchesServicer:
 
     def Exchange(self, request_iterator, context):
         """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
-        independent, and finish in any order. The server's first message is empty: it tells the client
-        that the stream works. If the stream ends, calls without a result may have taken effect.
+        independent, and finish in any order. The server's first message has no results: it tells the
+        client that the stream works. A call that gets no result may have taken effect.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -33,8 +33,8 @@ class BatchesStub:
     def __new__(cls, channel: _aio.Channel) -> BatchesAsyncStub: ...
     Exchange: _grpc.StreamStreamMultiCallable[_v1_pb2.Calls, _v1_pb2.Results]
     """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
-    independent, and finish in any order. The server's first message is empty: it tells the client
-    that the stream works. If the stream ends, calls without a result may have taken effect.
+    independent, and finish in any order. The server's first message has no results: it tells the
+    client that the stream works. A call that gets no result may have taken effect.
     """
 
 @_typing.type_check_only
@@ -42,8 +42,8 @@ class BatchesAsyncStub(BatchesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Exchange: _aio.StreamStreamMultiCallable[_v1_pb2.Calls, _v1_pb2.Results]  # type: ignore[assignment]
     """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
-    independent, and finish in any order. The server's first message is empty: it tells the client
-    that the stream works. If the stream ends, calls without a result may have taken effect.
+    independent, and finish in any order. The server's first message has no results: it tells the
+    client that the stream works. A call that gets no result may have taken effect.
     """
 
 class BatchesServicer(metaclass=_abc_1.ABCMeta):
@@ -54,8 +54,8 @@ class BatchesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_v1_pb2.Results], _abc.AsyncIterator[_v1_pb2.Results]]:
         """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
-        independent, and finish in any order. The server's first message is empty: it tells the client
-        that the stream works. If the stream ends, calls without a result may have taken effect.
+        independent, and finish in any order. The server's first message has no results: it tells the
+        client that the stream works. A call that gets no result may have taken effect.
         """
 
 def add_BatchesServicer_to_server(servicer: BatchesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import grpc
 
 from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.transports import default_pair
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
@@ -56,7 +57,11 @@ class Nodes:
 
         Connections are not shared, because a slow reader would block the others.
         """
-        channel = self._idle.pop(address, None) or dial(address, self._tls, limits=LIMITS)
+        # Not the cluster's transport. If input is written after a command has exited, grpc.aio
+        # discards the output that is still unread, and the exit code.
+        channel = self._idle.pop(address, None) or dial(
+            address, self._tls, pair=default_pair(), limits=LIMITS
+        )
         is_healthy = False
         try:
             yield channel

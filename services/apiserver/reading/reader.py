@@ -108,7 +108,8 @@ class Reader:
         """Return one object as it is stored. Raises NotFound."""
         stored = versions.stored_as(served)
         key = paths.key(stored, namespace, name)
-        if await self._revision_missing_from_cache(resource_version, GET_CACHE_WAIT_S):
+        missing_revision = await self._wait_for_cache(resource_version, GET_CACHE_WAIT_S)
+        if missing_revision is not None:
             item = await self._etcd.get(key)
             entry = None if item is None else self._caches.entry_of(item, stored)
         else:
@@ -174,7 +175,8 @@ class Reader:
         start: str = "",
     ) -> Listed:
         """Return a list that is not older than a resourceVersion."""
-        if revision := await self._revision_missing_from_cache(version, LIST_CACHE_WAIT_S):
+        revision = await self._wait_for_cache(version, LIST_CACHE_WAIT_S)
+        if revision is not None:
             try:
                 return await self._list_store(stored, prefix, start, revision, selection, options)
             except CompactedError:  # or an object is unreadable, which the cache will report
@@ -201,16 +203,16 @@ class Reader:
         except CompactedError:
             raise expired(token.start) from None
 
-    async def _revision_missing_from_cache(self, resource_version: str, wait_s: float) -> int:
-        """Wait for the caches; return 0 if they can serve the read, else the store's revision.
+    async def _wait_for_cache(self, resource_version: str, wait_s: float) -> int | None:
+        """Return None once the caches can serve a read, or else the revision that they lack.
 
         Raises Timeout if they do not reach a resourceVersion that the client has named.
         """
         if resource_version:
             await self._caches.reached(parse_version(resource_version))
-            return 0
+            return None
         revision = await self._caches.barrier.revision()
-        return 0 if await self._caches.wait_for(revision, wait_s) else revision
+        return None if await self._caches.wait_for(revision, wait_s) else revision
 
     async def _list_cache(
         self,

@@ -1,8 +1,8 @@
 """The client's side: makes calls on the stream while it is open, and plain calls otherwise.
 
 So a server without the service needs no special case, and no call waits for the stream. A call
-asks `run` to open it. When it breaks, or a call on it times out, it is cancelled, and all its calls
-fail as they would on a broken connection: they may have taken effect.
+asks `run` to open it. When it breaks, its calls fail as they would on a broken connection:
+they may have taken effect.
 """
 
 import asyncio
@@ -77,68 +77,80 @@ class _Stream:
         self._ids = itertools.count(1)
         self._outbox = Outbox[pb.Call]()
         self._waiting: dict[int, asyncio.Future[pb.Result]] = {}
-        self._ended: asyncio.Future[grpc.StatusCode] = self._loop.create_future()
+        self._server_time_s = 0.0
+        """The server's clock when it sent its last message."""
+        self._clock_offset_s = 0.0
+        """The server's clock minus ours. It is too large by at most the duration of a call."""
 
     async def call(self, method: str, request: bytes, timeout_s: float) -> bytes:
+        started_s = self._loop.time()
+        deadline_s = started_s + timeout_s + self._clock_offset_s
         call_id = next(self._ids)
-        self._waiting[call_id] = self._loop.create_future()
-        self._outbox.put(pb.Call(id=call_id, method=method, request=request), len(request))
-        # Only the end of the stream keeps a frozen server from running the call much later.
-        timer = self._loop.call_later(
-            timeout_s, self._end, grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"
-        )
+        future = self._waiting[call_id] = self._loop.create_future()
+        call = pb.Call(id=call_id, method=method, request=request, deadline_s=deadline_s)
+        self._outbox.put(call, len(request))
         try:
-            result = await self._waiting[call_id]
+            async with asyncio.timeout(timeout_s):
+                result = await future
+        except TimeoutError:
+            raise _rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
         finally:
-            timer.cancel()
             del self._waiting[call_id]
+            if future.cancelled():
+                self._outbox.put(pb.Call(id=call_id, is_cancellation=True), 0)
+        self._clock_offset_s = self._server_time_s - started_s
         if result.code:
-            no_metadata = grpc.aio.Metadata()
-            raise grpc.aio.AioRpcError(CODES[result.code], no_metadata, no_metadata, result.details)
+            raise _rpc_error(CODES[result.code], result.details)
         return result.response
 
     async def run(self, channel: grpc.aio.Channel) -> grpc.StatusCode:
         """Open the stream, and return the status with which it ends."""
         exchange = pb_grpc.BatchesStub(channel).Exchange()
-        try:
-            async with TaskGroup() as tasks:
-                sender = tasks.create_task(self._send_calls(exchange))
-                receiver = tasks.create_task(self._receive_results(exchange))
-                code = await self._ended
+        details = "the stream of batches has ended"
+        async with TaskGroup() as tasks:
+            sender = tasks.create_task(self._send_calls(exchange))
+            try:
+                await self._receive_results(exchange)
+            except grpc.aio.AioRpcError as error:
+                details = error.details() or details
+                return error.code()
+            finally:
                 sender.cancel()
-                receiver.cancel()
-        finally:
-            exchange.cancel()
-        return code
+                exchange.cancel()
+                self._fail_calls(details)
+        return grpc.StatusCode.OK
 
     async def _send_calls(self, exchange: Any) -> None:
         try:
-            while (calls := await self._outbox.take()) and self.is_open:
-                await exchange.write(pb.Calls(calls=calls))
+            while True:
+                await exchange.write(pb.Calls(calls=await self._outbox.take()))
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            self.is_open = False  # the receiver gets the last results, and the status
+            self.is_open = False  # reading fails too, which ends the stream
 
     async def _receive_results(self, exchange: Any) -> None:
-        try:
-            self.is_open = await exchange.read() is not grpc.aio.EOF
-            while (batch := await exchange.read()) is not grpc.aio.EOF:
-                for result in batch.results:
-                    self._deliver(result)
-        except grpc.aio.AioRpcError as error:
-            self._end(error.code(), error.details() or error.code().name)
-        finally:
-            self._end(grpc.StatusCode.UNAVAILABLE, "the stream of batches has ended")
+        opened_s = self._loop.time()
+        greeting = await exchange.read()
+        if greeting is grpc.aio.EOF:
+            return
+        self._clock_offset_s = greeting.now_s - opened_s
+        self.is_open = True
+        while (batch := await exchange.read()) is not grpc.aio.EOF:
+            self._server_time_s = batch.now_s
+            for result in batch.results:
+                self._deliver(result)
 
     def _deliver(self, result: pb.Result) -> None:
         future = self._waiting.get(result.id)
-        if future is not None and not future.done():  # otherwise its caller was cancelled
+        if future is not None and not future.done():  # otherwise its caller has given up
             future.set_result(result)
 
-    def _end(self, code: grpc.StatusCode, details: str) -> None:
+    def _fail_calls(self, details: str) -> None:
         self.is_open = False
-        if not self._ended.done():
-            self._ended.set_result(code)
         # Never the stream's own status: a caller could take it for the refusal of its request.
         unavailable = grpc.StatusCode.UNAVAILABLE.value[0]
         for call_id in self._waiting:
             self._deliver(pb.Result(id=call_id, code=unavailable, details=details))
+
+
+def _rpc_error(code: grpc.StatusCode, details: str) -> grpc.aio.AioRpcError:
+    return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)

@@ -1,11 +1,10 @@
 """The server's side: runs batched calls with the handlers and counters of plain ones."""
 
 import asyncio
-from collections.abc import AsyncIterator, Collection
-from typing import Any, NoReturn
+from collections.abc import AsyncIterator, Callable, Collection
+from typing import Any, NoReturn, cast
 
 import grpc
-from google.protobuf.message import DecodeError
 
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
@@ -13,7 +12,7 @@ from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method
 from pybernetes.transport.status import RpcStatus
 
-from ..server import Context, RpcServer
+from ..server import Context, RpcServer, failure
 from .outbox import Outbox
 
 CALLS_MAX = 512
@@ -33,41 +32,8 @@ class _Servicer:
         self._rpc = rpc
         self._methods = methods
 
-    async def Exchange(self, request_iterator: AsyncIterator[pb.Calls], context: Context) -> None:
-        """Serve one client, until it has half-closed the stream and has all results."""
-        outbox = Outbox[pb.Result]()
-        room = asyncio.Semaphore(CALLS_MAX)
-        call_context = _CallContext(context)
-
-        async def receive_calls() -> None:
-            async for batch in request_iterator:
-                for call in batch.calls:
-                    await room.acquire()
-                    tasks.create_task(self._run(call, call_context, outbox))
-
-        async def send_results() -> None:
-            while True:
-                results = await outbox.take()
-                await context.write(pb.Results(results=results))
-                for _ in results:
-                    room.release()
-
-        await context.write(pb.Results())
-        async with TaskGroup() as tasks:
-            sender = tasks.create_task(send_results())
-            await receive_calls()
-            for _ in range(CALLS_MAX):  # all room is free once the last result is sent
-                await room.acquire()
-            sender.cancel()
-
-    async def _run(self, call: pb.Call, context: "_CallContext", outbox: Outbox[pb.Result]) -> None:
-        try:
-            response = await _respond(self._method_of(call), call.request, context)
-        except RpcStatus as status:
-            failure = pb.Result(id=call.id, code=status.code.value[0], details=status.details)
-            outbox.put(failure, len(status.details))
-        else:
-            outbox.put(pb.Result(id=call.id, response=response), len(response))
+    async def Exchange(self, batches: AsyncIterator[pb.Calls], context: Context) -> None:
+        await _Exchange(self._method_of, context).serve(batches)
 
     def _method_of(self, call: pb.Call) -> Method:
         if self._rpc.health.is_draining:  # the end of the drain would leave its outcome unknown
@@ -78,23 +44,84 @@ class _Servicer:
         return self._methods[call.method]
 
 
-async def _respond(method: Method, raw_request: bytes, context: "_CallContext") -> bytes:
-    """Run and count one call. Raises RpcStatus."""
-    try:
-        request = method.parse(raw_request)
-    except DecodeError as error:
-        raise RpcStatus(grpc.StatusCode.INVALID_ARGUMENT, str(error)) from None
-    method.started += 1
-    code = grpc.StatusCode.CANCELLED
-    try:
-        response: bytes = method.format(await method.behaviour(request, context))
-        code = grpc.StatusCode.OK
-    except RpcStatus as status:
-        code = status.code
-        raise
-    finally:
-        method.ended(code)
-    return response
+class _Exchange:
+    """One client's stream. A call takes up room until its result is sent, or it is cancelled."""
+
+    def __init__(self, method_of: Callable[[pb.Call], Method], context: Context) -> None:
+        self._method_of = method_of
+        self._context = context
+        self._call_context = _CallContext(context)
+        self._now_s = asyncio.get_running_loop().time
+        self._outbox = Outbox[pb.Result]()
+        self._room = asyncio.Semaphore(CALLS_MAX)
+        self._running: dict[int, asyncio.Task[None]] = {}
+
+    async def serve(self, batches: AsyncIterator[pb.Calls]) -> None:
+        """Serve until the client has half-closed the stream and has all results."""
+        await self._context.write(pb.Results(now_s=self._now_s()))
+        async with TaskGroup() as tasks:
+            sender = tasks.create_task(self._send_results())
+            async for batch in batches:
+                for call in batch.calls:
+                    if call.is_cancellation:
+                        self._cancel(call.id)
+                    else:
+                        await self._room.acquire()
+                        self._running[call.id] = tasks.create_task(self._run(call))
+            for _ in range(CALLS_MAX):  # all room is free once the last result is sent
+                await self._room.acquire()
+            sender.cancel()
+
+    def _cancel(self, call_id: int) -> None:
+        if task := self._running.pop(call_id, None):
+            task.cancel()
+            self._room.release()
+
+    async def _send_results(self) -> None:
+        while True:
+            results = await self._outbox.take()
+            await self._context.write(pb.Results(results=results, now_s=self._now_s()))
+            for _ in results:
+                self._room.release()
+
+    async def _run(self, call: pb.Call) -> None:
+        try:
+            response = await self._counted(self._method_of(call), call)
+        except RpcStatus as status:
+            result = pb.Result(id=call.id, code=status.code.value[0], details=status.details)
+            self._outbox.put(result, len(status.details))
+        else:
+            self._outbox.put(pb.Result(id=call.id, response=response), len(response))
+        self._running.pop(call.id, None)
+
+    async def _counted(self, method: Method, call: pb.Call) -> bytes:
+        method.started += 1
+        code = grpc.StatusCode.CANCELLED
+        try:
+            response = await self._respond(method, call)
+            code = grpc.StatusCode.OK
+        except RpcStatus as status:
+            code = status.code
+            raise
+        finally:
+            method.ended(code)
+        return response
+
+    async def _respond(self, method: Method, call: pb.Call) -> bytes:
+        """Run a call's handler. Raises RpcStatus."""
+        try:
+            if 0 < call.deadline_s <= self._now_s():  # a timeout would let the handler start
+                raise TimeoutError
+            async with asyncio.timeout_at(call.deadline_s if call.deadline_s > 0 else None):
+                response = await method.behaviour(method.parse(call.request), self._call_context)
+            return cast("bytes", method.format(response))
+        except TimeoutError:
+            raise RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
+        except RpcStatus:
+            raise
+        except Exception as error:
+            code, details, _metadata = failure(error, method.name)
+            raise RpcStatus(code, details) from None
 
 
 class _CallContext:

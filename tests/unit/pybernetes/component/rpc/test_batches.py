@@ -40,6 +40,8 @@ class Lab:
             return b"batched" if context.time_remaining() is None else b"plain"
         if request.startswith(b"refuse"):
             await context.abort(grpc.StatusCode.NOT_FOUND, request.decode())
+        if request == b"crash":
+            raise RuntimeError("a bug")
         if request == b"block":
             self.entered.set()
             try:
@@ -126,7 +128,7 @@ async def test_slow_or_cancelled_call_does_not_hold_up_others(pairs):
         blocked = await lab.start_blocked_call()
         assert await lab.call(b"how") == b"batched"
         blocked.cancel()
-        lab.released.set()
+        await lab.cancelled.wait()
         assert await lab.call(b"how") == b"batched"
 
 
@@ -139,13 +141,34 @@ async def test_lost_response_is_unavailable_and_the_stream_is_reopened(pairs):
         await lab.call_until_batched()
 
 
-async def test_timeout_cancels_the_calls_on_the_server(pairs):
+async def test_timeout_or_crash_fails_only_its_own_call(pairs):
     async with running(pairs) as lab:
         blocked = await lab.start_blocked_call()
-        assert await lab.call(b"block", timeout_s=0.01) == ("UNAVAILABLE", "Deadline Exceeded")
-        assert await blocked == ("UNAVAILABLE", "Deadline Exceeded")
-        assert await lab.call(b"how") == b"plain"
-        await lab.cancelled.wait()
+        code, _ = await lab.call(b"block", timeout_s=0.01)
+        assert code == "DEADLINE_EXCEEDED"
+        assert await lab.call(b"crash") == ("INTERNAL", "internal error")
+        lab.released.set()
+        assert await blocked == b"block"
+
+
+async def test_cancelled_calls_free_their_room(pairs):
+    async with running(pairs) as lab:
+        calls = [asyncio.ensure_future(lab.call(b"block")) for _ in range(CALLS_MAX)]
+        await lab.entered.wait()
+        for call in calls:
+            call.cancel()
+        await asyncio.wait(calls)
+        assert await lab.call(b"how", timeout_s=WAIT_S / 2) == b"batched"
+
+
+async def test_call_that_arrives_after_its_deadline_does_not_run(pairs):
+    async with running(pairs) as lab:
+        exchange = pb_grpc.BatchesStub(lab.channel).Exchange()
+        greeting = await exchange.read()
+        late = pb.Call(id=1, method=ECHO, request=b"block", deadline_s=greeting.now_s)
+        await exchange.write(pb.Calls(calls=[late]))
+        (result,) = (await exchange.read()).results
+    assert (result.details, lab.entered.is_set()) == ("Deadline Exceeded", False)
 
 
 async def test_draining_server_finishes_its_calls_and_starts_no_more(pairs):

@@ -151,13 +151,15 @@ async def test_the_pod_ip_is_hidden_during_a_mount_and_shown_during_a_pull(
     tmp_path, monkeypatch, source, pulling_method
 ):
     monkeypatch.setattr(worker_module, "INTERIM_REPORT_S", 0)
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, clock)
     actions = one_node.actions(config, runtime)
     may_mount = stall(monkeypatch, actions.volumes, "set_up")
     stall(monkeypatch, runtime, pulling_method)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
-        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        node = PodBench(api, config)
+        client = ObjectsClient(channel, field_manager="test")
         main = container("main", "", volumeMounts=[{"name": "v", "mountPath": "/mnt"}])
         node.run("web", containers=[main], volumes=[{"name": "v", **source}])
         worker = PodWorker(node.pod("web"), actions, client, clock)
