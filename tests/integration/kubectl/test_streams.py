@@ -110,6 +110,15 @@ def test_exec_streams_stdin_until_eof(cluster: LocalCluster, env: dict[str, str]
     assert (code, len(out)) == (0, 1_000_000)
 
 
+@pytest.mark.core
+def test_exec_delivers_all_output_of_a_command_that_exits_during_its_input(
+    cluster: LocalCluster, env: dict[str, str]
+) -> None:
+    command = ("exec", "-i", "echo", "--", "sh", "-c", "head -c 1000000; exit 3")
+    code, out, _ = kubectl(cluster, *command, stdin=bytes(8 << 20), env=env)
+    assert (code, len(out)) == (3, 1_000_000)
+
+
 def test_exec_continues_after_kubectl_is_killed(cluster: LocalCluster, env: dict[str, str]) -> None:
     file = f"/dev/shm/left-{len(env)}"
     script = f"echo on; cat; echo unread; echo done > {file}"
