@@ -39,13 +39,13 @@ from . import data_dirs, networks, platforms, ports, preflight
 from .children import STOP_ORDER
 from .kubeconfig import render
 from .listeners import Listeners
+from .pki.subjects import certificates
 from .plan import (
     AUTOSCALER,
     CA_NAMES,
     SHARED_KEYS,
     SIGNING_KEY,
     Process,
-    certificates,
     node_process,
     processes,
 )

@@ -19,7 +19,7 @@ from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, faili
 from tests.support.traces import interfaces, traces
 
 IDLE_MIB_MAX = 180 if sys.version_info < (3, 12) else 195
-"""Anonymous memory. Measured: about 164 MiB on Python 3.11, and 177 MiB on 3.14."""
+"""Anonymous memory on h2. Measured: about 164 MiB on Python 3.11, and 177 MiB on 3.14."""
 
 
 def pids_of(cluster: LocalCluster) -> dict[str, int]:
@@ -125,14 +125,15 @@ def test_a_running_cluster_accepts_only_node_count_changes(
             assert f"{flag}: Invalid value: {value}: this cluster is running with" in refused
 
 
-def test_an_idle_cluster_uses_little_memory(tmp_path: Path) -> None:
-    cluster = LocalCluster(tmp_path / "cluster")
+@pytest.mark.parametrize(("transport", "factor"), [("h2", 1), ("grpcio", 1.05)])
+def test_an_idle_cluster_uses_little_memory(tmp_path: Path, transport: str, factor: float) -> None:
+    cluster = LocalCluster(tmp_path / "cluster", transport=transport)
     try:
         subprocess.run(cluster.up_command, check=True)  # a fork would share the fork server's pages
         memory = cluster.memory_mib("Pss_Anon")  # the share of files depends on other processes
     finally:
         cluster.down()
-    assert sum(memory.values()) < IDLE_MIB_MAX, memory
+    assert sum(memory.values()) < IDLE_MIB_MAX * factor, memory
 
 
 def test_a_killed_service_restarts_before_its_clients_time_out(tmp_path: Path) -> None:

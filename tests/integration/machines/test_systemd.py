@@ -61,7 +61,8 @@ def pod_processes(machine: Machine) -> dict[int, list[str]]:
     processes = {}
     for pid in machine.pids():
         with suppress(FileNotFoundError, ProcessLookupError):
-            if machine.path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1] == list(SLEEP):
+            command_line = machine.path(f"/proc/{pid}/cmdline").read_text(errors="replace")
+            if command_line.split("\0")[:-1] == list(SLEEP):
                 groups = machine.path(f"/proc/{pid}/cgroup").read_text().split()
                 processes[pid] = [each for each in groups if "/kubepods/" in each]
     return processes

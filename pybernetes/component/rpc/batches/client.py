@@ -86,7 +86,8 @@ class _Stream:
         started_s = self._loop.time()
         deadline_s = started_s + timeout_s + self._clock_offset_s
         call_id = next(self._ids)
-        future = self._waiting[call_id] = self._loop.create_future()
+        future: asyncio.Future[pb.Result] = self._loop.create_future()
+        self._waiting[call_id] = future
         call = pb.Call(id=call_id, method=method, request=request, deadline_s=deadline_s)
         self._outbox.put(call, len(request))
         try:
