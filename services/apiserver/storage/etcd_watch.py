@@ -58,22 +58,15 @@ class EtcdWatch:
         self._call: Any = None
         self._has_ordered_progress = False
         self._is_abandoned = False
-        self._writing = asyncio.Lock()
+        self._is_closed = False
+        self._wants_progress = asyncio.Event()
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """Yield batches forever. Raises CompactedError, or Unavailable: then reopen the watch."""
-        create = pb.WatchCreateRequest(
-            key=self._prefix.encode(),
-            range_end=prefix_end(self._prefix).encode(),
-            start_revision=self._start,
-            progress_notify=True,
-            fragment=True,
-        )
         pending: list[Change] = []  # changes of a revision that the next fragment may continue
         try:
             self._has_ordered_progress = has_ordered_progress(await self._member.version())
-            self._call = self._member.watch.Watch(metadata=_REQUIRE_LEADER)
-            await self._call.write(pb.WatchRequest(create_request=create))
+            self._call = self._member.watch.Watch(self._requests(), metadata=_REQUIRE_LEADER)
             while True:
                 response = await self._call.read()
                 if response is grpc.aio.EOF:
@@ -96,8 +89,31 @@ class EtcdWatch:
                 raise
             raise Unavailable("the watch of the store timed out") from None
         finally:
+            self._is_closed = True
+            self._wants_progress.set()  # lets `_requests` return
             if self._call is not None:
                 self._call.cancel()
+
+    async def _requests(self) -> AsyncGenerator[pb.WatchRequest, None]:
+        """Yield the stream's requests, of which the first must create the watch.
+
+        A stream without a watch reports the newest revision as its progress, and the caches would
+        skip all changes up to it. grpc.aio does not keep the order of two tasks' writes.
+        """
+        create = pb.WatchCreateRequest(
+            key=self._prefix.encode(),
+            range_end=prefix_end(self._prefix).encode(),
+            start_revision=self._start,
+            progress_notify=True,
+            fragment=True,
+        )
+        yield pb.WatchRequest(create_request=create)
+        while True:
+            await self._wants_progress.wait()
+            self._wants_progress.clear()
+            if self._is_closed:
+                return
+            yield pb.WatchRequest(progress_request=pb.WatchProgressRequest())
 
     @property
     def has_member_failed(self) -> bool:
@@ -112,14 +128,7 @@ class EtcdWatch:
             with suppress(ApiError):  # the reader will notice the failure
                 await self._etcd.touch(self._prefix + MARKER)
             return
-        async with self._writing:
-            try:
-                await self._call.write(pb.WatchRequest(progress_request=pb.WatchProgressRequest()))
-            except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-                return  # the reader will notice the failure
-            except asyncio.CancelledError:
-                if _is_cancelled():
-                    raise  # else the reader cancelled the call, not this task
+        self._wants_progress.set()
 
     def abandon(self) -> None:
         """Close the stream and fail over, for a member that is connected but silent."""
