@@ -1,6 +1,6 @@
 """Tracks the IP addresses of this node's pods; rebuilt from the runtime at each start."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from ..core.node.addresses import next_free
 
@@ -15,6 +15,7 @@ class AddressPool:
         self._cidr = cidr
         self._by_pod: dict[str, str] = {}
         self._last: str | None = None
+        self._avoided: set[str] = set()
 
     @property
     def by_pod(self) -> Mapping[str, str]:
@@ -24,10 +25,24 @@ class AddressPool:
     def take(self, uid: str) -> str:
         """Return the pod's address, a new one if it has none; LookupError when none is left."""
         if uid not in self._by_pod:
-            used = set(self._by_pod.values())
-            self._last = self._by_pod[uid] = next_free(self._cidr, used, self._last)
+            self._last = self._by_pod[uid] = self._next_free()
             self.on_change()
         return self._by_pod[uid]
+
+    def _next_free(self) -> str:
+        used = set(self._by_pod.values())
+        try:
+            return next_free(self._cidr, used | self._avoided, self._last)
+        except LookupError:
+            return next_free(self._cidr, used, self._last)
+
+    def avoid(self, published: Iterable[str]) -> None:
+        """Use these addresses last, unless a pod still has them.
+
+        After a reboot, EndpointSlices list the pods' old addresses as ready for a while. Another
+        pod with such an address would get their traffic.
+        """
+        self._avoided = set(published) - set(self._by_pod.values())
 
     def restore(self, uid: str, address: str) -> None:
         """Restore the address of a pod that predates this agent process."""

@@ -96,6 +96,7 @@ class PodManager:
         for pod in self._pods.list() if unknown else ():  # their workers will retry
             if pod.metadata.uid in unknown and pod.status.pod_ip and not pod.spec.host_network:
                 self._actions.addresses.restore(pod.metadata.uid, pod.status.pod_ip)
+        self._actions.addresses.avoid(pod.status.pod_ip for pod in self._pods.list())
         self._pods.add_handler(self._changed)
         self.synced.set()
         self._actions.addresses.finish_restore()
