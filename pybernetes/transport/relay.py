@@ -13,10 +13,10 @@ import socket
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 from typing import Final, cast
 
 from pybernetes.linux import IS_LINUX
+from pybernetes.linux.files import O_PATH, path_of, short_path
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.logs import get_logger
 
@@ -40,16 +40,11 @@ def _bind_privately(bind: Callable[[str], object], resources: ExitStack) -> str:
 
     The file is removed at once, so a crash leaves nothing behind. Raises OSError.
     """
-
-    def open_path(path: str | Path) -> str:
-        descriptor = os.open(path, os.O_PATH)
+    with temporary_directory() as directory, short_path(directory) as short_directory:
+        bind(f"unix:{short_directory}/grpc")
+        descriptor = os.open(f"{short_directory}/grpc", O_PATH)
         resources.callback(os.close, descriptor)
-        return f"/proc/self/fd/{descriptor}"
-
-    with temporary_directory() as directory:
-        short_path = f"{open_path(directory)}/grpc"  # a socket's address has at most 107 bytes
-        bind(f"unix:{short_path}")
-        return open_path(short_path)
+        return path_of(descriptor)
 
 
 def _bind_abstract(bind: Callable[[str], object]) -> str:
