@@ -18,6 +18,9 @@ from ..storage.cache import Caches
 
 STARTS_PER_ITERATION = 4
 
+STALL_CHECK_S = 0.25
+"""How often a waiting write checks whether the cache has stalled."""
+
 _UNPACED_GROUPS = frozenset(
     {"coordination.k8s.io", "authentication.k8s.io", "authorization.k8s.io"}
 )
@@ -36,10 +39,9 @@ class Pacing:
         if resource.group in _UNPACED_GROUPS:
             return
         loop = asyncio.get_running_loop()
-        caches = self._caches
         await self._starts.acquire()
         try:
-            if pause := caches.lag.pause(cached_revision=caches.revision, now_s=loop.time()):
-                await caches.wait_for(pause.until_revision, pause.timeout_s)
+            while revision := self._caches.lag.awaited_revision(now_s=loop.time()):
+                await self._caches.wait_for(revision, STALL_CHECK_S)
         finally:
             loop.call_soon(self._starts.release)

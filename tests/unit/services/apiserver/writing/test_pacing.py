@@ -11,7 +11,7 @@ from pybernetes.services.apiserver.core.watching.lag import STALLED_S
 from pybernetes.services.apiserver.storage.cache import Caches
 from pybernetes.services.apiserver.storage.etcd import Etcd
 from pybernetes.services.apiserver.storage.paths import Layout
-from pybernetes.services.apiserver.writing.pacing import STARTS_PER_ITERATION, Pacing
+from pybernetes.services.apiserver.writing.pacing import STALL_CHECK_S, STARTS_PER_ITERATION, Pacing
 from tests.support.loop import simulate
 
 
@@ -36,11 +36,12 @@ async def test_writes_start_in_order_and_a_lease_passes_them():
 def test_writes_wait_for_a_late_cache_until_it_counts_as_stalled(kind, expected_s):
     async def main(rng):
         now_s = asyncio.get_running_loop().time
-        started_s = now_s()
         caches = caches_without_a_store()
-        caches.lag.acknowledged(1, cached_revision=0, now_s=started_s - 1)
+        caches.lag.acknowledged(1, now_s=now_s())
+        await asyncio.sleep(1)
+        started_s = now_s()
         pacing = Pacing(caches)
         await asyncio.gather(*(pacing.wait(kind.resource) for _ in range(100)))
         return now_s() - started_s
 
-    assert simulate(main, seed=1) == pytest.approx(expected_s, abs=0.1)
+    assert simulate(main, seed=1) == pytest.approx(expected_s, abs=STALL_CHECK_S)
