@@ -3,6 +3,7 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from itertools import islice
 
 import grpc
 import orjson
@@ -140,3 +141,25 @@ def test_reads_without_a_resource_version_fall_back_to_the_store(delayed):
     create(server, "third")
     delay.is_open.set()
     assert names_of(server.request("GET", MAPS)[1]) == ["first", "second", "third"]
+
+
+def test_watches_without_a_resource_version_start_and_miss_nothing(delayed):
+    server, delay = delayed
+    create(server, "cached")
+    assert names_of(server.request("GET", MAPS)[1]) == ["cached"]
+    delay.is_open.clear()
+    create(server, "late")
+    only_new = "&sendInitialEvents=false&resourceVersionMatch=NotOlderThan"
+    with (
+        server.watch(f"{MAPS}?watch=1") as all_events,
+        server.watch(f"{MAPS}?watch=1{only_new}") as new_events,
+    ):
+        create(server, "new")
+        delay.is_open.set()
+        assert added(all_events, 3) == ["cached", "late", "new"]
+        assert added(new_events, 1) == ["new"]
+
+
+def added(events, count):
+    """Return the names of the objects that the next events add."""
+    return [obj["metadata"]["name"] for kind, obj in islice(events, count) if kind == "ADDED"]
