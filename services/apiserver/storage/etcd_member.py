@@ -23,7 +23,7 @@ class Member:
         self.address = address
         self.channel = dial(address, tls, pair=pair)
         self.kv = pb_grpc.KVStub(self.channel)
-        self.batcher = Batcher(self.channel)
+        self.batcher = Batcher(self.channel, tls)
         self.txn = self.batcher.method("/etcdserverpb.KV/Txn", pb.TxnResponse.FromString)
         self.get = self.batcher.method("/etcdserverpb.KV/Range", pb.RangeResponse.FromString)
         """For one key only: a large range would delay the other calls of its stream."""

@@ -3,6 +3,9 @@
 So a server without the service needs no special case, and no call waits for the stream. A call
 asks `run` to open it. When it breaks, its calls fail as they would on a broken connection:
 they may have taken effect.
+
+A stream keeps its connection, and a server closes that of a removed CA. So when the client
+certificate is replaced, the stream finishes its calls, and a new one is opened.
 """
 
 import asyncio
@@ -14,16 +17,19 @@ import grpc
 
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
+from pybernetes.tasks import TaskGroup, until_tick_s
 from pybernetes.transport.status import CODES
 
+from ...tls import TlsFiles, key_pair
 from .outbox import Outbox
 
 REQUEST_BYTES_MAX = 16 << 10
 """A larger request is a plain call. It would gain little, and delay the small ones behind it."""
 
+CERTIFICATE_CHECK_S = 1.0
+
 REOPEN_S = 1.0
-"""The pause after a stream has ended."""
+"""The pause after a stream has ended. A channel notices a new certificate within this time."""
 
 UNSUPPORTED_S = 600.0
 """The pause if the server lacks the service; it may be upgraded."""
@@ -34,8 +40,10 @@ Response = TypeVar("Response")
 class Batcher:
     """The batched calls of one channel."""
 
-    def __init__(self, channel: grpc.aio.Channel) -> None:
+    def __init__(self, channel: grpc.aio.Channel, tls: TlsFiles | None) -> None:
+        """`tls` is what the channel was dialled with."""
         self._channel = channel
+        self._key_pair = None if tls is None else key_pair(tls.cert, tls.key)
         self._stream: _Stream | None = None
         self._is_wanted = asyncio.Event()
 
@@ -61,11 +69,23 @@ class Batcher:
         """Open the stream whenever calls are made without it, until cancelled."""
         while True:
             await self._is_wanted.wait()
-            self._stream = _Stream()
-            code = await self._stream.run(self._channel)
-            is_unsupported = code is grpc.StatusCode.UNIMPLEMENTED
-            await asyncio.sleep(UNSUPPORTED_S if is_unsupported else REOPEN_S)
+            stream = self._stream = _Stream()
+            await self._run_until_renewal(stream)
+            await asyncio.sleep(UNSUPPORTED_S if stream.is_unsupported else REOPEN_S)
             self._is_wanted.clear()
+
+    async def _run_until_renewal(self, stream: "_Stream") -> None:
+        """Run a stream until it ends, or until the client certificate is replaced."""
+        certificate = self._certificate()
+        async with TaskGroup() as tasks:
+            running = tasks.create_task(stream.run(self._channel))
+            while not running.done() and self._certificate() == certificate:
+                await asyncio.wait([running], timeout=until_tick_s(CERTIFICATE_CHECK_S))
+            await stream.drain()
+            running.cancel()
+
+    def _certificate(self) -> tuple[bytes, bytes] | None:
+        return None if self._key_pair is None else self._key_pair.newest()
 
 
 class _Stream:
@@ -73,6 +93,7 @@ class _Stream:
 
     def __init__(self) -> None:
         self.is_open = False
+        self.is_unsupported = False
         self._loop = asyncio.get_running_loop()
         self._ids = itertools.count(1)
         self._outbox = Outbox[pb.Call]()
@@ -104,8 +125,8 @@ class _Stream:
             raise _rpc_error(CODES[result.code], result.details)
         return result.response
 
-    async def run(self, channel: grpc.aio.Channel) -> grpc.StatusCode:
-        """Open the stream, and return the status with which it ends."""
+    async def run(self, channel: grpc.aio.Channel) -> None:
+        """Open the stream, and return when it ends."""
         exchange = pb_grpc.BatchesStub(channel).Exchange()
         details = "the stream of batches has ended"
         async with TaskGroup() as tasks:
@@ -114,12 +135,17 @@ class _Stream:
                 await self._receive_results(exchange)
             except grpc.aio.AioRpcError as error:
                 details = error.details() or details
-                return error.code()
+                self.is_unsupported = error.code() is grpc.StatusCode.UNIMPLEMENTED
             finally:
                 sender.cancel()
                 exchange.cancel()
                 self._fail_calls(details)
-        return grpc.StatusCode.OK
+
+    async def drain(self) -> None:
+        """Take no more calls, and wait until each has a result or has timed out."""
+        self.is_open = False
+        if self._waiting:
+            await asyncio.wait(self._waiting.values())
 
     async def _send_calls(self, exchange: Any) -> None:
         try:

@@ -8,11 +8,12 @@ from contextlib import asynccontextmanager
 import grpc
 import pytest
 
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.rpc.batches.client import REQUEST_BYTES_MAX, Batcher
 from pybernetes.component.rpc.batches.outbox import BATCH_BYTES, Outbox
 from pybernetes.component.rpc.batches.servicer import CALLS_MAX, serve_batches
 from pybernetes.component.rpc.channel import dial
-from pybernetes.component.rpc.server import RpcServer
+from pybernetes.component.rpc.server import RpcServer, peer_identity
 from pybernetes.component.rpc.transports import Pair
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
@@ -25,8 +26,8 @@ WAIT_S = 30
 class Lab:
     """A server, and a batching client behind a link that can break."""
 
-    def __init__(self, server_pair, *, serves_batches):
-        self.rpc = RpcServer("127.0.0.1:0", None, pair=server_pair)
+    def __init__(self, server_pair, tls, *, serves_batches):
+        self.rpc = RpcServer("127.0.0.1:0", tls, pair=server_pair)
         self.entered = asyncio.Event()
         self.released = asyncio.Event()
         self.cancelled = asyncio.Event()
@@ -38,6 +39,8 @@ class Lab:
     async def echo(self, request, context):
         if request.startswith(b"how"):  # a plain call has its own deadline
             return b"batched" if context.time_remaining() is None else b"plain"
+        if request == b"who":
+            return peer_identity(context).groups[0].encode()
         if request.startswith(b"refuse"):
             await context.abort(grpc.StatusCode.NOT_FOUND, request.decode())
         if request == b"crash":
@@ -57,11 +60,9 @@ class Lab:
         except grpc.aio.AioRpcError as error:
             return error.code().name, error.details()
 
-    async def call_until_batched(self):
-        how = None
-        while how != b"batched":  # only calls make the client open a stream
+    async def call_until(self, how):
+        while await self.call(b"how") != how:  # noqa: ASYNC110 (only calls open a stream)
             await asyncio.sleep(0.01)
-            how = await self.call(b"how")
 
     async def start_blocked_call(self):
         call = asyncio.ensure_future(self.call(b"block"))
@@ -79,21 +80,21 @@ def pairs(request):
 
 
 @asynccontextmanager
-async def running(pairs, *, serves_batches=True):
+async def running(pairs, *, serves_batches=True, tls=None):
     client_pair, server_pair = pairs
-    lab = Lab(server_pair, serves_batches=serves_batches)
+    lab = Lab(server_pair, tls, serves_batches=serves_batches)
     lab.link = Relay(f"127.0.0.1:{await lab.rpc.start()}")
     await lab.link.listen()
     try:
         async with (
-            dial(lab.link.address, None, pair=client_pair) as lab.channel,
+            dial(lab.link.address, tls, pair=client_pair) as lab.channel,
             asyncio.TaskGroup() as tasks,
         ):
-            batcher = Batcher(lab.channel)
+            batcher = Batcher(lab.channel, tls)
             lab.method = batcher.method(ECHO, bytes)
             batching = tasks.create_task(batcher.run())
             if serves_batches:
-                await lab.call_until_batched()
+                await lab.call_until(b"batched")
             yield lab
             batching.cancel()
     finally:
@@ -138,7 +139,20 @@ async def test_lost_response_is_unavailable_and_the_stream_is_reopened(pairs):
         lab.link.break_connections()
         code, _ = await blocked
         assert code == "UNAVAILABLE"
-        await lab.call_until_batched()
+        await lab.call_until(b"batched")
+
+
+async def test_stream_moves_to_a_renewed_certificate_and_loses_no_call(pairs, tmp_path):
+    ca = make_ca(tmp_path)
+    tls = issue(ca, "client", ("old",), ("127.0.0.1",), tmp_path)
+    async with running(pairs, tls=tls) as lab:
+        blocked = await lab.start_blocked_call()
+        issue(ca, "client", ("new",), ("127.0.0.1", "localhost"), tmp_path)
+        await lab.call_until(b"plain")
+        lab.released.set()
+        assert await blocked == b"block"
+        await lab.call_until(b"batched")
+        assert await lab.call(b"who") == b"new"
 
 
 async def test_timeout_or_crash_fails_only_its_own_call(pairs):
