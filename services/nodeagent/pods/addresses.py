@@ -34,10 +34,11 @@ class AddressPool:
         try:
             return next_free(self._cidr, used | self._avoided, self._last)
         except LookupError:
+            self._avoided.clear()  # every other address has had its turn
             return next_free(self._cidr, used, self._last)
 
     def avoid(self, published: Iterable[str]) -> None:
-        """Use these addresses last, unless a pod still has them.
+        """Skip these addresses until all others have been used once. Restored ones are left out.
 
         After a reboot, EndpointSlices list the pods' old addresses as ready for a while. Another
         pod with such an address would get their traffic.
@@ -56,5 +57,9 @@ class AddressPool:
 
     def release(self, uid: str) -> None:
         """Free the address of a removed pod."""
-        if self._by_pod.pop(uid, None) is not None:
-            self.on_change()
+        address = self._by_pod.pop(uid, None)
+        if address is None:
+            return
+        if self._avoided:  # otherwise it would be reused before those, which have been free longer
+            self._avoided.add(address)
+        self.on_change()
