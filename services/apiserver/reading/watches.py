@@ -10,9 +10,9 @@ from ..core.custom.kind import CustomResource
 from ..core.watching.list_rules import check_watch
 from ..core.watching.selection import Selection
 from ..core.writing import versions
-from ..storage.cache import Caches, Owner
+from ..storage.cache import CONSISTENT_READ_TIMEOUT_S, Caches, Owner
 from ..storage.coordination import Worker
-from .reader import LIST_CACHE_WAIT_S, parse_version
+from .reader import parse_version
 from .watching import EventCounter, Watch, WatchOptions
 
 WATCH_MIN_S = 1800
@@ -85,7 +85,7 @@ class Watches:
         """Return the start revision, and whether to send initial events."""
         version = options.resource_version
         if version == "":
-            return await self._start_at_newest(options.send_initial_events)
+            return await self._start_at_newest(options)
         if version == "0":
             return self._caches.revision, options.send_initial_events is not False
         revision = parse_version(version)
@@ -94,16 +94,17 @@ class Watches:
             return self._caches.revision, True
         return revision, False
 
-    async def _start_at_newest(self, send_initial_events: bool | None) -> tuple[int, bool]:
+    async def _start_at_newest(self, options: WatchOptions) -> tuple[int, bool]:
         """Like `_start_point`, for a watch without a resourceVersion.
 
-        As in Kubernetes, a late cache fails only a streaming list, whose state must be current.
-        Source: staging/src/k8s.io/apiserver/pkg/storage/cacher/cacher.go, `Watch`.
+        If the cache is late, a plain watch starts from its state, as in Kubernetes without
+        WatchList. One that is told where its initial events end fails: they must be current.
         """
-        if send_initial_events:
-            return await self._caches.fresh(), True
         revision = await self._caches.barrier.revision()
-        if send_initial_events is False:
+        if options.send_initial_events is False:
             return max(revision, self._caches.revision), False
-        await self._caches.wait_for(revision, LIST_CACHE_WAIT_S)
+        if options.send_initial_events or options.bookmarks:
+            await self._caches.reached(revision, CONSISTENT_READ_TIMEOUT_S)
+        else:
+            await self._caches.wait_for(revision, CONSISTENT_READ_TIMEOUT_S)
         return self._caches.revision, True

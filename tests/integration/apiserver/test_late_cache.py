@@ -118,6 +118,7 @@ def test_reads_without_a_resource_version_fall_back_to_the_store(delayed):
         page = read("?limit=1")
         stale = read("?resourceVersion=0")
         versioned = read(f"/first?resourceVersion={version_of(first)}")
+        with_bookmarks = read("?watch=1&allowWatchBookmarks=true")
         over_grpc = threads.submit(get_over_grpc, server, "first")
         forbidden = threads.submit(get_text, server, f"{MAPS}/first", BOB)
         readiness = threads.submit(get_text, server, "/readyz")
@@ -126,6 +127,8 @@ def test_reads_without_a_resource_version_fall_back_to_the_store(delayed):
     assert found.result() == (200, first)
     assert over_grpc.result() == first
     assert [each.result()[0] for each in (missing, forbidden, versioned)] == [404, 403, 504]
+    _, event = with_bookmarks.result()
+    assert (event["type"], event["object"]["code"]) == ("ERROR", 504)
     assert names_of(everything.result()[1]) == ["first", "second"]
     assert version_of(everything.result()[1]) >= version_of(second)
     assert names_of(selected.result()[1]) == ["second"]
