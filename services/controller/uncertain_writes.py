@@ -4,6 +4,7 @@ Such a write returns no resourceVersion to wait for. Its cache must instead reac
 the store had after the failure. See docs/adr/0008-read-your-writes.md.
 """
 
+import asyncio
 import math
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from http import HTTPStatus
@@ -45,6 +46,7 @@ class UncertainWrites(Generic[K]):
         self._clock = clock
         self._writes: dict[K, _Write] = {}
         self._requested_s = -math.inf
+        self._requesting = asyncio.Lock()
 
     def record(self, key: K, caches: Sequence[Cache]) -> None:
         """Record a failed write, which `caches` will receive if it was stored."""
@@ -56,9 +58,10 @@ class UncertainWrites(Generic[K]):
         write = self._writes.get(key)
         if write is None:
             return True
-        is_retry_due = self._clock.monotonic_s() - self._requested_s >= BOOKMARK_RETRY_S
-        if write.revision is None or (is_retry_due and not write.is_settled()):
-            await self._request_bookmarks()
+        async with self._requesting:  # the request of another key may cover this write
+            is_retry_due = self._clock.monotonic_s() - self._requested_s >= BOOKMARK_RETRY_S
+            if write.revision is None or (is_retry_due and not write.is_settled()):
+                await self._request_bookmarks()
         if not write.is_settled():
             return False
         del self._writes[key]
