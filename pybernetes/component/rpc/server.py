@@ -20,6 +20,7 @@ from pybernetes.machinery.errors import ApiError, Internal
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
+from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method, Methods
 
 from ..tls import TlsFiles, rpc_server_ssl_context
@@ -160,8 +161,9 @@ class RpcServer:
         them.
         """
         self.health.end()
-        for server in self._servers_in_use:
-            await server.stop(grace_s)
+        async with TaskGroup() as tasks:
+            for server in self._servers_in_use:
+                tasks.create_task(server.stop(grace_s))
 
 
 def _check_bindable(listen: str) -> None:
