@@ -28,9 +28,7 @@ K = TypeVar("K", bound=Hashable)
 S = TypeVar("S")
 
 UNSETTLED_RECHECK_S = 1.0
-"""The fallback requeue delay while the last write is not in the cache; its event normally
-requeues.
-"""
+"""The requeue delay while a key waits for its cache. A stored write's event requeues it sooner."""
 
 COOLDOWN_S_PER_OBJECT = 100e-6
 """The cooldown between large reconciles, which limits a key to about a tenth of a core in a

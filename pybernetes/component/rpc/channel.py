@@ -40,7 +40,8 @@ def dial(
 
     `keepalive` must be False for a third party's server: by default, gRPC servers close a
     connection that is pinged more than once in five minutes. Unix sockets, where CSI, DRA, CRI and
-    KMS plugins listen, are never pinged.
+    KMS plugins listen, are never pinged. Both kinds of server are called through h2 on either
+    transport, unless `pair` is given.
     """
     limits = limits or (FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS)
     is_third_party = not keepalive or target.startswith("unix:")

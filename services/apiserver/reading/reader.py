@@ -179,7 +179,8 @@ class Reader:
         if revision is not None:
             try:
                 return await self._list_store(stored, prefix, start, revision, selection, options)
-            except CompactedError:  # or an object is unreadable, which the cache will report
+            except CompactedError:
+                # Also raised for an unreadable object, which the cache reports once it is current.
                 await self._caches.reached(revision)
         return await self._list_cache(stored, prefix, selection, options, start)
 

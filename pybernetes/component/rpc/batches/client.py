@@ -4,8 +4,8 @@ So a server without the service needs no special case, and no call waits for the
 asks `run` to open it. When it breaks, its calls fail as they would on a broken connection:
 they may have taken effect.
 
-A stream keeps its connection, and a server closes that of a removed CA. So when the client
-certificate is replaced, the stream finishes its calls, and a new one is opened.
+A stream stays on one connection, which the server closes when the CA of its client certificate is
+removed. So when the certificate is replaced, the stream finishes its calls, and a new one opens.
 """
 
 import asyncio
@@ -27,6 +27,7 @@ REQUEST_BYTES_MAX = 16 << 10
 """A larger request is a plain call. It would gain little, and delay the small ones behind it."""
 
 CERTIFICATE_CHECK_S = 1.0
+"""How often an open stream checks for a renewed client certificate."""
 
 REOPEN_S = 1.0
 """The pause after a stream has ended. A channel notices a new certificate within this time."""

@@ -6,7 +6,7 @@ after LAG_S, new writes wait until it has arrived.
 """
 
 LAG_S = 0.25
-"""The cache lacks at most the writes of twice this time: one may just have missed being timed."""
+"""How long the timed write may be missing from the cache. The real lag can be twice this."""
 
 STALLED_S = 3.0
 """A late cache that does not advance for this long has lost its watch, and writers stop waiting."""
@@ -28,16 +28,16 @@ class Lag:
 
     def acknowledged(self, revision: int, *, now_s: float) -> None:
         """Record a write that the store has committed."""
-        if self._has_timed_write:
+        if self._is_timed_write_cached:
             self._timed_revision = revision
             self._timed_since_s = now_s
 
     def awaited_revision(self, *, now_s: float) -> int | None:
         """Return the revision that the cache must reach before the next write, if any."""
-        is_late = not self._has_timed_write and now_s - self._timed_since_s > LAG_S
+        is_late = not self._is_timed_write_cached and now_s - self._timed_since_s > LAG_S
         is_stalled = now_s - max(self._timed_since_s, self._advanced_s) >= STALLED_S
         return self._timed_revision if is_late and not is_stalled else None
 
     @property
-    def _has_timed_write(self) -> bool:
+    def _is_timed_write_cached(self) -> bool:
         return self._cached_revision >= self._timed_revision
