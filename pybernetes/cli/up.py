@@ -194,7 +194,10 @@ def _add_control_plane_flags(add: Add) -> None:
         " with several machines or at least 1000 --simulated-nodes)"
     )
     add("--apiserver-workers", metavar="N", type=int, help=help)
-    help = "the services' gRPC implementation: grpcio (default on Linux) or h2 (built in, faster)"
+    help = (
+        "the services' gRPC implementation: grpcio, or the faster built-in h2"
+        " (default grpcio; h2 on macOS and with simulated nodes)"
+    )
     add("--transport", metavar="NAME", help=help)
 
 

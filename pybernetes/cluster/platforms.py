@@ -8,7 +8,15 @@ from pybernetes.linux import IS_LINUX
 from .spec import HOST, ClusterError, ClusterSpec
 
 NEW_CLUSTER_TRANSPORT = "grpcio" if IS_LINUX else "h2"
-"""The transport of a new cluster, unless a flag or the environment selects one."""
+"""The usual transport of a new cluster; see `default_transport`."""
+
+
+def default_transport(spec: ClusterSpec) -> str:
+    """Return the transport of a new cluster for which the user has selected none.
+
+    Simulated nodes are for thousands of nodes and pods, which take several times as long on grpcio.
+    """
+    return "h2" if spec.has_simulated else NEW_CLUSTER_TRANSPORT
 
 
 def require_linux(what: str, alternative: str = "") -> None:

@@ -211,14 +211,11 @@ def _desired_spec(
 ) -> ClusterSpec:
     has_networks = preflight.is_privileged() and overrides.get("runtime") != "fake"
     context = data_dirs.context_of(directory)
-    defaults = ClusterSpec(
-        data_dir=directory,
-        name=name,
-        context=context,
-        privileged=has_networks,
-        transport=platforms.NEW_CLUSTER_TRANSPORT,
-    )
-    spec = reconcile(saved, replace(defaults, **overrides), frozenset(overrides))
+    defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
+    requested = replace(defaults, **overrides)
+    if "transport" not in overrides:
+        requested = replace(requested, transport=platforms.default_transport(requested))
+    spec = reconcile(saved, requested, frozenset(overrides))
     if saved is None and spec.etcd_servers and "stores" not in overrides:
         spec = replace(spec, stores=0)
     if spec.machine and not (saved and saved.machine):  # its peer port moves off the loopback

@@ -19,7 +19,7 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
-from tests.benchmarks.results import record_cluster
+from tests.benchmarks.results import record
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, running
 
@@ -64,20 +64,21 @@ async def measure(cluster: LocalCluster, pods: int, preloaded: int) -> None:
     memory = cluster.memory_mib()
     summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
     print(f"memory MiB: {summary}")
-    record_cluster(f"memory with {size}", "MiB", [sum(memory.values())])
+    record(f"memory with {size}", "MiB", [sum(memory.values())], transport=spec.transport)
 
 
 async def work(cluster: LocalCluster, client: ObjectsClient, pods: int, size: str) -> None:
     """Create a Deployment and restart it with a rolling update."""
+    transport = cluster.spec.transport
     used, started_s = CpuUsage.now(cluster), time.perf_counter()
     await client.create(Deployment, deployment("web", pods), NAMESPACE)
     await rolled_out(client, "web")
-    record_cluster(f"start of {size}", "s", [time.perf_counter() - started_s])
+    record(f"start of {size}", "s", [time.perf_counter() - started_s], transport=transport)
     print(f"CPU for each: {CpuUsage.now(cluster).since(used, each=pods)}", flush=True)
     used, started_s = CpuUsage.now(cluster), time.perf_counter()
     await client.patch(Deployment, "web", restarted("now"), NAMESPACE)
     await rolled_out(client, "web")
-    record_cluster(f"rolling update of {size}", "s", [time.perf_counter() - started_s])
+    record(f"rolling update of {size}", "s", [time.perf_counter() - started_s], transport=transport)
     print(f"CPU for each: {CpuUsage.now(cluster).since(used, each=pods)}", flush=True)
 
 
