@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
+from pybernetes.cluster.pki.subjects import certificates
 from pybernetes.cluster.plan import (
-    certificates,
     listeners,
     processes,
     proxy_flags,
