@@ -133,6 +133,7 @@ def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
     if data_dirs.exists(data_dirs.home()) and not _is_running(spec.data_dir):
         return False
     arguments.data_dir = str(spec.data_dir)
+    arguments.follows_kubeconfig = True
     return True
 
 
@@ -160,6 +161,19 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
     except ValueError as error:
         raise ClusterError(str(error)) from error
     return spec
+
+
+def has_selection(arguments: argparse.Namespace) -> bool:
+    """Return whether the command line has --name or --data-dir."""
+    has_value = bool(arguments.name or arguments.data_dir)
+    return has_value and not getattr(arguments, "follows_kubeconfig", False)
+
+
+def selected_or_none(arguments: argparse.Namespace) -> ClusterSpec | None:
+    """Like `existing`, but return None if nothing is selected and there is no default cluster."""
+    if has_selection(arguments) or data_dirs.exists(data_dir(arguments)):
+        return existing(arguments)
+    return None
 
 
 def own_clusters(arguments: argparse.Namespace, words: Sequence[str]) -> str:

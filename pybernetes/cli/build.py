@@ -5,27 +5,36 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs
-from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.spec import ClusterError
 
-from .arguments import Commands, data_dir, existing
+from . import docker_flags
+from .arguments import Commands, data_dir, selected_or_none
 
 if TYPE_CHECKING:
     from pybernetes.engine.builder.workspace import Request
+    from pybernetes.operations.build import BuildJob
 
 FILE_BYTES_MAX = 1 << 20
 """The limit of a Dockerfile, a .dockerignore and a secret."""
 NAMES = ("Dockerfile", "dockerfile", "Containerfile")
+QUIET_LINES_MAX = 1000
+"""How much of its output a quiet build keeps, in case it fails."""
 
 
 def add_command(commands: Commands) -> None:
-    help = "Build an image from a Dockerfile, and give it to the nodes. This needs no Docker."
+    help = (
+        "Build an image from a Dockerfile, and give it to the nodes. This needs no Docker. Without"
+        " a cluster, the image is kept for a later `load`. Other flags of `docker build` are"
+        " accepted if they cannot change the image."
+    )
     parser = commands.add_for_cluster("build", _build, help)
     parser.examples = ("pybernetes build -t shop:dev .", "pybernetes build --output shop.tar .")
     add = parser.add_argument
@@ -39,55 +48,103 @@ def add_command(commands: Commands) -> None:
     add("--target", default="", metavar="STAGE", help="the stage to build (default the last)")
     help = "the value of an ARG, by default that of the environment variable"
     add_list("--build-arg", metavar="NAME[=VALUE]", help=help)
+    add_list("--label", metavar="NAME[=VALUE]", help="a label for the image")
     help = "a secret for RUN --mount=type=secret: id=ID,src=FILE or id=ID,env=VARIABLE"
     add_list("--secret", metavar="OPTIONS", help=help)
+    add_list("--platform", metavar="OS/ARCH", help="only this machine's platform is supported")
     add("--no-cache", action="store_true", help="take no step from the cache")
     add("--pull", action="store_true", help="ask the registry for every base image")
+    help = "print only the image's ID, and the output of a failed build"
+    add("-q", "--quiet", action="store_true", help=help)
+    add("--iidfile", metavar="FILE", help="write the image's ID to a file")
     help = "write an archive for Docker or Podman instead; this needs no cluster"
     add("-o", "--output", metavar="FILE", help=help)
+    docker_flags.add_flags(add)
 
 
 def _build(arguments: argparse.Namespace) -> int:
-    if arguments.output is None:
-        build_image(arguments, existing(arguments), None)
-        return 0
-    is_selected = arguments.name or arguments.data_dir or data_dirs.exists(data_dir(arguments))
-    build_image(
-        arguments, existing(arguments) if is_selected else None, output_of(arguments.output)
-    )
+    from pybernetes.operations.build import build_archive, build_for_cluster, build_for_user
+
+    spec = selected_or_none(arguments)
+    archive = archive_path(arguments)
+    if archive:
+        run_build(arguments, lambda job: build_archive(job, spec, archive))
+    elif spec:
+        run_build(arguments, lambda job: build_for_cluster(job, spec))
+    else:
+        run_build(arguments, build_for_user)
+        if not arguments.quiet:
+            _report("No cluster has it yet: use `pybernetes load` or `kind load docker-image`.")
     return 0
 
 
-def build_image(arguments: argparse.Namespace, spec: ClusterSpec | None, to: Path | None) -> None:
-    """Build for a cluster, or into the archive `to`. Raises ClusterError."""
+def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str]) -> None:
+    """Call `build`, which returns the image's ID, and report the result. Raises ClusterError."""
     from pybernetes.engine.builder.core.errors import BuildError
-    from pybernetes.engine.core.references import parse
-    from pybernetes.operations.build import build_archive, build_for_cluster
+    from pybernetes.engine.builder.platforms import check_target_platforms
+    from pybernetes.operations.build import BuildJob
 
-    started_s, names = time.monotonic(), []
+    started_s = time.monotonic()
     if sys.getfilesystemencoding() != "utf-8":  # names and commands would change their meaning
         raise ClusterError("a build needs a UTF-8 locale; set LC_ALL=C.UTF-8")
+    names = _names(arguments)
+    for platforms in arguments.platform:
+        try:
+            check_target_platforms(platforms)
+        except ValueError as error:
+            raise ClusterError(str(error)) from error
+    if not (context := data_dirs.expand(arguments.context)).is_dir():
+        raise ClusterError(f"the context {arguments.context} is not a directory")
+    found = (context / each for each in NAMES if (context / each).exists())
+    file = data_dirs.expand(arguments.file) if arguments.file else next(found, context / NAMES[0])
+    id_file = _writable_file("--iidfile", arguments.iidfile) if arguments.iidfile else None
+    for warning in docker_flags.warnings(arguments):
+        _report(warning)
+    try:
+        request = _request(arguments, context, file)
+        signal.signal(signal.SIGTERM, _interrupt)
+        with _output(is_quiet=arguments.quiet) as report:
+            job = BuildJob(request=request, names=names, always_pull=arguments.pull, report=report)
+            image_id = build(job)
+    except BuildError as error:
+        raise ClusterError(f"{file}{f':{error.line}' if error.line else ''}: {error}") from error
+    if id_file:
+        id_file.write_text(image_id)
+    if arguments.quiet:
+        print(image_id)
+    else:
+        built = ", ".join(names) or archive_path(arguments)
+        print(f"Built {built} in {time.monotonic() - started_s:.1f} s")
+
+
+def _names(arguments: argparse.Namespace) -> list[str]:
+    """Return the fully qualified names of --tag. Raises ClusterError."""
+    from pybernetes.engine.core.references import parse
+
+    names = []
     for tag in arguments.tag:
         with _explained(f"--tag {tag}"):
             if (name := parse(tag)).digest:
                 raise ValueError("a name cannot have a digest")
             names.append(str(name))
-    if not (names or arguments.output):
+    if not (names or archive_path(arguments)):
         raise ClusterError("name the image for your pods, as in `pybernetes build -t shop:dev .`")
-    if not (context := data_dirs.expand(arguments.context)).is_dir():
-        raise ClusterError(f"the context {arguments.context} is not a directory")
-    found = (context / each for each in NAMES if (context / each).exists())
-    file = data_dirs.expand(arguments.file) if arguments.file else next(found, context / NAMES[0])
+    return names
+
+
+@contextmanager
+def _output(*, is_quiet: bool) -> Iterator[Callable[[str], None]]:
+    """Yield what takes a build's output. A quiet build shows the end of it after a failure."""
+    if not is_quiet:
+        yield _report
+        return
+    lines: deque[str] = deque(maxlen=QUIET_LINES_MAX)
     try:
-        request = _request(arguments, context, file)
-        signal.signal(signal.SIGTERM, _interrupt)
-        if to is not None:
-            build_archive(request, names, spec, to, _report, always_pull=arguments.pull)
-        elif spec is not None:
-            build_for_cluster(request, names, spec, _report, always_pull=arguments.pull)
-    except BuildError as error:
-        raise ClusterError(f"{file}{f':{error.line}' if error.line else ''}: {error}") from error
-    print(f"Built {', '.join(names) or to} in {time.monotonic() - started_s:.1f} s")
+        yield lines.append
+    except Exception:
+        for line in lines:
+            _report(line)
+        raise
 
 
 def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Request":
@@ -110,9 +167,18 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
         build_args={
             k: v if has else os.environ[k] for k, has, v in given if has or k in os.environ
         },
+        labels=dict(_labels(arguments.label)),
         secrets=dict(_secrets(arguments.secret)),
         uses_cache=not arguments.no_cache,
     )
+
+
+def _labels(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
+    for text in texts:
+        name, _, value = text.partition("=")
+        if not name:
+            raise ClusterError(f"--label: expected NAME=VALUE, not {text!r}")
+        yield name, value
 
 
 def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
@@ -135,20 +201,30 @@ def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
         )
 
 
-def output_of(text: str) -> Path:
-    """Parse --output, which may also have Docker's form. Raises ClusterError."""
+def archive_path(arguments: argparse.Namespace) -> Path | None:
+    """Return the file of --output, which may have Docker's form. Raises ClusterError."""
     from pybernetes.engine.builder.core.mounts import parse_options
 
+    text = arguments.output
+    if text in (None, "type=docker"):  # without a file, that is the long form of --load
+        return None
+    if arguments.load:
+        raise ClusterError("--load cannot be combined with --output; load the archive afterwards")
     with _explained("--output"):
         options = parse_options(text) if text.startswith(("type=", "dest=")) else {"dest": text}
-    text, kind = options.pop("dest", ""), options.pop("type", "docker")
-    if options or text in ("", "-") or kind not in ("docker", "oci"):
+    destination = options.pop("dest", "")
+    kind = options.pop("type", "docker")
+    if options or destination in ("", "-") or kind not in ("docker", "oci"):
         raise ClusterError("--output: expected FILE or type=docker,dest=FILE")
+    return _writable_file("--output", destination)
+
+
+def _writable_file(flag: str, text: str) -> Path:
     path = data_dirs.resolve(text)
     if text.endswith("/") or (path.exists() and not path.is_file()):
-        raise ClusterError(f"--output: {text} is not a regular file")
+        raise ClusterError(f"{flag}: {text} is not a regular file")
     if not os.access(path.parent, os.W_OK):
-        raise ClusterError(f"--output: {path.parent} is not a writable directory")
+        raise ClusterError(f"{flag}: {path.parent} is not a writable directory")
     return path
 
 

@@ -2,20 +2,31 @@
 
 import argparse
 import sys
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
-from pybernetes.cluster import data_dirs
 from pybernetes.operations.table import table
 
-from .arguments import Commands, data_dir, existing
+from .arguments import Commands, data_dir, has_selection, own_clusters, selected_or_none
+
+if TYPE_CHECKING:
+    from pybernetes.engine.images.store import ImageEntry
+    from pybernetes.operations.stored_images import Stores
 
 
 def add_command(commands: Commands) -> None:
-    help = "List or remove the images of a cluster that uses the process runtime."
+    help = (
+        "List or remove images. These are the images of a cluster that uses the process runtime"
+        " and, unless a flag selects a cluster, those that you have built without one."
+    )
     steps = Commands(commands.add_for_cluster("images", _images, help), required=False)
-    help = "Remove images from a cluster. Running containers are not affected."
+    help = "Remove images. Running containers are not affected."
     remove = steps.add_for_cluster("remove", _remove, help, is_nested=True)
     remove.add_argument("images", nargs="+", metavar="NAME|ID", help="an ID stands for all names")
-    help = "Free the build cache, and the layers of no cluster. This needs no cluster."
+    help = (
+        "Free the build cache, the layers of no cluster, and the images that you have built without"
+        " a cluster. This needs no cluster."
+    )
     prune = steps.add_for_cluster("prune", _prune, help, is_nested=True)
     help = "first remove the cluster's images that no running container uses, even loaded ones"
     prune.add_argument("--all", action="store_true", help=help)
@@ -24,39 +35,59 @@ def add_command(commands: Commands) -> None:
 
 
 def _images(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.images import images_of, space_of
+    from pybernetes.operations.stored_images import space_of
 
-    spec = existing(arguments)
-    rows = [
-        (name, each.image.id[7:19], _size(each.image.size_bytes))
-        for each in images_of(spec)
-        for name in [name for name in each.names if "@" not in name] or each.names or ("-",)
-    ]
-    print(*table(("NAME", "ID", "SIZE"), sorted(rows)), sep="\n", flush=True)
-    space = space_of(spec)
-    print(
-        f"{_size(space.total_bytes)} in {space.directory}: {_size(space.cluster_bytes)} for this"
-        f" cluster, {_size(space.unreferenced_bytes)} for no cluster,"
-        f" {_size(space.build_cache_bytes)} more for the build cache",
-        file=sys.stderr,  # scripts read the table
-    )
+    stores = _open_stores(arguments)
+    # Scripts read the tables, so the rest goes to stderr.
+    if stores.cluster:
+        _print_table(stores.cluster.images())
+        space = space_of(stores.cluster)
+        print(
+            f"{_size(space.total_bytes)} in {space.directory}: {_size(space.own_bytes)} for this"
+            f" cluster, {_size(space.unreferenced_bytes)} for no cluster,"
+            f" {_size(space.build_cache_bytes)} more for the build cache",
+            file=sys.stderr,
+        )
+    if stores.user:
+        size = _size(space_of(stores.user).own_bytes)
+        title = f"Built without a cluster ({size}); `pybernetes load NAME` gives one to the nodes:"
+        print(f"\n{title}" if stores.cluster else title, file=sys.stderr)
+        _print_table(stores.user.images())
+    if not (stores.cluster or stores.user):
+        _print_table(())
+        note = f"There is no cluster in {data_dir(arguments)}, and no image was built without one."
+        print(note + own_clusters(arguments, ["images"]), file=sys.stderr)
     return 0
 
 
-def _remove(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.images import remove_images
+def _open_stores(arguments: argparse.Namespace) -> "Stores":
+    """A command line that selects a cluster is not about the user's own images."""
+    from pybernetes.operations.stored_images import open_stores
 
-    for line in remove_images(existing(arguments), arguments.images):
+    return open_stores(selected_or_none(arguments), with_user=not has_selection(arguments))
+
+
+def _print_table(entries: Iterable["ImageEntry"]) -> None:
+    rows = [
+        (name, entry.image.id[7:19], _size(entry.image.size_bytes))
+        for entry in entries
+        for name in [name for name in entry.names if "@" not in name] or entry.names or ("-",)
+    ]
+    print(*table(("NAME", "ID", "SIZE"), sorted(rows)), sep="\n", flush=True)
+
+
+def _remove(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.stored_images import remove_images
+
+    for line in remove_images(_open_stores(arguments), arguments.images):
         print(line)
     return 0
 
 
 def _prune(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.images import prune_images
+    from pybernetes.operations.stored_images import prune_images
 
-    is_selected = arguments.name or arguments.data_dir or arguments.all
-    spec = existing(arguments) if is_selected or data_dirs.exists(data_dir(arguments)) else None
-    print(f"Freed {_size(prune_images(spec, with_names=arguments.all))}")
+    print(f"Freed {_size(prune_images(selected_or_none(arguments), with_names=arguments.all))}")
     return 0
 
 

@@ -3,12 +3,14 @@
 import argparse
 import json
 import os
+import shutil
 import signal
 import tarfile
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryFile
+from typing import IO
 
 from pybernetes.cluster import data_dirs, hints, platforms, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
@@ -22,6 +24,7 @@ from pybernetes.operations.purge import purge
 
 from . import backup, build, in_docker_up, logs
 from .arguments import data_dir, existing, without_selection
+from .load import print_note
 
 ON_HOST = ("env", "kubeconfig", "console")
 """Commands that need only the host's copies of the cluster's files, and the forwarded ports."""
@@ -133,12 +136,16 @@ def _down(container: Container, arguments: argparse.Namespace, _: list[str]) -> 
 def _build(container: Container, arguments: argparse.Namespace, _: list[str]) -> int:
     """Build on the host, which has the context."""
     platforms.require_linux("`pybernetes build`")
-    if arguments.output is not None:
+    if build.archive_path(arguments):
         return int(arguments.command(arguments))
-    from pybernetes.operations.build import temporary
+    from pybernetes.operations.build import build_archive, temporary
 
+    spec = existing(arguments)
     with temporary() as directory:
-        build.build_image(arguments, existing(arguments), archive := directory / "image.tar")
+        archive = directory / "image.tar"
+        build.run_build(
+            arguments, lambda job: build_archive(job, spec, archive, is_for_cluster=True)
+        )
         _load(container, argparse.Namespace(sources=[str(archive)], tag=""), [])
     return 0
 
@@ -146,7 +153,7 @@ def _build(container: Container, arguments: argparse.Namespace, _: list[str]) ->
 def _images(container: Container, arguments: argparse.Namespace, command: list[str]) -> None:
     _run_in_container(container, arguments, command)
     if "all" in arguments and IS_LINUX:  # `prune`; the build cache is on the host
-        from pybernetes.operations.images import prune_images
+        from pybernetes.operations.stored_images import prune_images
 
         print(f"Freed {prune_images(None, with_names=False) / 1e6:.1f} MB on the host")
 
@@ -160,13 +167,27 @@ def _load(container: Container, arguments: argparse.Namespace, _: list[str]) -> 
                     with tarfile.open(fileobj=archive, mode="w") as tar:
                         tar.add(path, ".")
                 elif not path.is_file():
-                    if not engine.has("image", source):
-                        raise ClusterError(f"{source} is neither a file nor an image of Docker")
-                    engine.docker("image", "save", "--", source, stdout=archive)
+                    _write_image(source, archive)
                 archive.seek(0)
                 with container.temporary(HOST_FILES + str(path)) as copy:
                     container.write(str(path), archive)
                     container.run(["load", f"--as={arguments.tag}", copy])
+
+
+def _write_image(name: str, archive: IO[bytes]) -> None:
+    """Write an image of the host to a file. Raises ClusterError."""
+    if IS_LINUX:  # only there can we build
+        from pybernetes.engine.images.built import BuiltImage
+        from pybernetes.operations import local_images
+
+        image = local_images.choose(name, None, print_note)
+        if isinstance(image, BuiltImage):
+            with local_images.saved(image) as path, path.open("rb") as file:
+                shutil.copyfileobj(file, archive)
+            return
+    if not engine.has("image", name):
+        raise ClusterError(f"{name} is neither a file nor an image of Docker")
+    engine.docker("image", "save", "--", name, stdout=archive)
 
 
 def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:

@@ -54,6 +54,8 @@ def main(argv: Sequence[str]) -> int:
     """Run one command; return 0 or 1. Raises OSError."""
     arguments = parse(argv or ["--help"])
     try:
+        if arguments.command is _load_images and sudo.is_needed():
+            return _load_images_with_sudo(arguments)
         if arguments.command is not _version and sudo.is_needed():
             return sudo.run(argv)
         if arguments.verbosity:
@@ -133,7 +135,8 @@ def build_parser() -> argparse.ArgumentParser:
     sub.add_argument("-A", "--all-clusters", action="store_true", help="of all kind clusters")
     command("get kubeconfig", _get_kubeconfig, "Print the kubeconfig.", "name", "internal")
     sub = command("load docker-image", _load_images, "Load local images.", "name", "nodes")
-    sub.add_argument("sources", nargs="+", metavar="IMAGE", help="Docker or Podman image")
+    text = "image from `pybernetes build`, Docker or Podman"
+    sub.add_argument("sources", nargs="+", metavar="IMAGE", help=text)
     sub = command("load image-archive", _load_archives, "Load image archives.", "name", "nodes")
     sub.add_argument("sources", nargs="+", metavar="ARCHIVE", help="file from `docker save`")
     flags = ("name", "kubeconfig", "internal")
@@ -312,19 +315,43 @@ def _export_kubeconfig(arguments: Arguments) -> None:
 def _load_images(arguments: Arguments) -> None:
     from pybernetes.operations.images import load_image
 
-    from .load import warn_of_image_store
+    from .load import print_note, warn_of_image_store
 
     spec = _existing(arguments)
     warn_of_image_store(spec)
     for image in arguments.sources:
-        for name in load_image(spec, image, "", may_be_file=False):
+        for name in load_image(spec, image, "", may_be_file=False, report=print_note):
             _log(arguments, f"Loaded {name}")
+
+
+def _load_images_with_sudo(arguments: Arguments) -> int:
+    """Root has an image store of its own, so it gets the user's built images as archives."""
+    from pybernetes.engine.images.built import BuiltImage
+    from pybernetes.operations import local_images
+
+    from .load import print_note
+
+    flags = [f"--name={_name(arguments)}", f"--verbosity={arguments.verbosity}"]
+    if arguments.nodes:
+        flags.append(f"--nodes={arguments.nodes}")
+    if arguments.quiet:
+        flags.append("--quiet")
+    for source in arguments.sources:
+        image = local_images.choose(source, None, print_note)
+        if isinstance(image, BuiltImage):
+            with local_images.saved(image) as archive:
+                code = sudo.run(["load", "image-archive", *flags, "--", str(archive)])
+        else:
+            code = sudo.run(["load", "docker-image", *flags, "--", source])
+        if code != 0:
+            return code
+    return 0
 
 
 def _load_archives(arguments: Arguments) -> None:
     from pybernetes.operations.images import load_image
 
-    from .load import warn_of_image_store
+    from .load import print_note, warn_of_image_store
 
     spec = _existing(arguments)
     warn_of_image_store(spec)
@@ -333,7 +360,8 @@ def _load_archives(arguments: Arguments) -> None:
             if is_pipe := not Path(source).is_file():  # docker save | kind load ... /dev/stdin
                 shutil.copyfileobj(file, copy)
                 copy.flush()
-            for name in load_image(spec, copy.name if is_pipe else os.path.abspath(source), ""):
+            path = copy.name if is_pipe else os.path.abspath(source)
+            for name in load_image(spec, path, "", report=print_note):
                 _log(arguments, f"Loaded {name}")
 
 

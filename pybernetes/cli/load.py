@@ -18,7 +18,8 @@ def add_command(commands: Commands) -> None:
         "sources",
         nargs="+",
         metavar="IMAGE|ARCHIVE",
-        help="Docker or Podman image, `docker save` archive, or OCI layout (directory or tar file)",
+        help="image from `pybernetes build`, Docker or Podman, `docker save` archive, or OCI layout"
+        " (directory or tar file)",
     )
     add("--as", dest="tag", default="", metavar="NAME", help="name for the image; not with CRI")
 
@@ -30,9 +31,13 @@ def _load(arguments: argparse.Namespace) -> int:
     warn_of_image_store(spec)
     for source in arguments.sources:
         activity.doing(f"loading {source}")
-        for name in load_image(spec, source, arguments.tag):
+        for name in load_image(spec, source, arguments.tag, report=print_note):
             print(f"Loaded {name}")
     return 0
+
+
+def print_note(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
 
 
 def warn_of_image_store(spec: ClusterSpec) -> None:

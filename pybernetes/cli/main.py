@@ -64,6 +64,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     # invoked through a symlink
     if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":
         words = ["kind", *words]
+    if list(words[:2]) == ["buildx", "build"]:  # from a Makefile that takes us for Docker
+        words = words[1:]
     if not words and "_ARGCOMPLETE" in os.environ:  # the user has pressed Tab
         from .completion import complete
 

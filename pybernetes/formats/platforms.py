@@ -3,6 +3,7 @@
 Source: containerd, platforms/database.go (normalizeArch).
 """
 
+import platform
 from collections.abc import Mapping
 from typing import Final
 
@@ -31,3 +32,11 @@ def normalise(architecture: str, variant: str = "") -> tuple[str, str]:
 def go_architecture(machine: str) -> str:
     """Return the GOARCH name, which Kubernetes uses, for a machine type."""
     return normalise(machine)[0]
+
+
+def architecture_mismatch(architecture: str) -> str:
+    """Return what follows an image's name in a warning; empty if it may be for this machine."""
+    own = go_architecture(platform.machine())
+    if not architecture or go_architecture(architecture) == own:
+        return ""
+    return f"is for {architecture}, but this machine is {own}"

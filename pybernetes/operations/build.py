@@ -1,4 +1,4 @@
-"""Builds an image, and delivers it to a cluster or into an archive.
+"""Builds an image, and delivers it to a cluster, to the user's own images or into an archive.
 
 It may move this process into new namespaces, so only a command's own process calls it.
 """
@@ -22,6 +22,7 @@ from pybernetes.engine.builder.workspace import Request
 from pybernetes.engine.host import container_files, directory_locks
 from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.images import location
+from pybernetes.engine.images.built import BuiltImages
 from pybernetes.engine.images.export import export
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.engine.images.store import StoredImage, UnpackingStore
@@ -36,97 +37,124 @@ TEMPORARY_PREFIX = "pybernetes-build-"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Builder:
-    """What a build needs besides its request, once this process has entered its namespaces."""
+class BuildJob:
+    """A build as the user has asked for it, apart from where its image goes."""
 
+    request: Request
+    names: Sequence[str]
+    """The image's fully qualified names."""
+    always_pull: bool
+    report: Callable[[str], None]
+    """Gets each line of the build's output."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Builder:
+    """What a job needs, once this process has entered its namespaces."""
+
+    job: BuildJob
     sources: ImageSources
     store: UnpackingStore
     mode: Mode
     progress: Progress
 
-    def build(self, request: Request) -> AbstractAsyncContextManager[StoredImage]:
+    def build(self) -> AbstractAsyncContextManager[StoredImage]:
         return build(
-            request, sources=self.sources, store=self.store, mode=self.mode, progress=self.progress
+            self.job.request,
+            sources=self.sources,
+            store=self.store,
+            mode=self.mode,
+            progress=self.progress,
         )
 
+    @property
+    def built_images(self) -> BuiltImages:
+        return BuiltImages(self.store.layers)
 
-def build_for_cluster(
-    request: Request,
-    names: Sequence[str],
-    spec: ClusterSpec,
-    report: Callable[[str], None],
-    *,
-    always_pull: bool,
-) -> None:
-    """Build an image, and give it to a cluster's nodes. Raises BuildError and ClusterError."""
-    runtime = images.require_images(spec)
-    if runtime == "process":
-        with _prepare_builder(spec, report, always_pull=always_pull) as builder:
-            asyncio.run(_build_into_store(builder, request, names))
-    else:
-        with temporary() as directory:
-            archive = directory / "image.tar"
-            build_archive(request, names, spec, archive, report, always_pull=always_pull)
-            images.load_image(spec, str(archive), "")
+
+def build_for_user(job: BuildJob) -> str:
+    """Build an image without a cluster; return its ID. Raises BuildError and ClusterError."""
+    if location.for_builds() is None:
+        raise ClusterError(
+            "an image without a cluster needs the shared image store, which is turned off or"
+            f" cannot be in your home; set {location.VARIABLE} to a directory on a local disk"
+        )
+    with _prepare_builder(job, None) as builder:
+        return asyncio.run(_build_into_user_store(builder))
+
+
+def build_for_cluster(job: BuildJob, spec: ClusterSpec) -> str:
+    """Build an image for a cluster's nodes; return its ID. Raises BuildError and ClusterError."""
+    if images.require_images(spec) == "process":
+        with _prepare_builder(job, spec) as builder:
+            return asyncio.run(_build_into_cluster_store(builder))
+    with temporary() as directory:
+        archive = directory / "image.tar"
+        image_id = build_archive(job, spec, archive, is_for_cluster=True)
+        images.load_image(spec, str(archive), "")
+    return image_id
 
 
 def build_archive(
-    request: Request,
-    names: Sequence[str],
-    spec: ClusterSpec | None,
-    path: Path,
-    report: Callable[[str], None],
-    *,
-    always_pull: bool,
-) -> None:
-    """Build an image into a file. Raises BuildError and ClusterError.
+    job: BuildJob, spec: ClusterSpec | None, path: Path, *, is_for_cluster: bool = False
+) -> str:
+    """Build an image into a file; return its ID. Raises BuildError and ClusterError.
 
-    The cluster only provides base images. After a failure, the previous file is still there.
+    The cluster only provides base images. With `is_for_cluster`, the caller will load the file into
+    it, and `load` can find the image for others. After a failure, the previous file is still there.
     """
     for leftover in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):  # of a killed build
         leftover.unlink(missing_ok=True)
     unfinished = path.with_name(f".{path.name}.{os.getpid()}.partial")
     try:
-        with _prepare_builder(spec, report, always_pull=always_pull) as builder:
-            asyncio.run(_build_into_file(builder, request, names, unfinished))
+        with _prepare_builder(job, spec) as builder:
+            image_id = asyncio.run(_build_into_file(builder, unfinished, is_for_cluster))
             unfinished.rename(path)
             builder.store.layers.flush()
     finally:
         unfinished.unlink(missing_ok=True)
+    return image_id
 
 
-async def _build_into_store(builder: _Builder, request: Request, names: Sequence[str]) -> None:
+async def _build_into_user_store(builder: _Builder) -> str:
+    async with builder.build() as image:
+        builder.built_images.add_for_user(image, builder.job.names)
+    return image.id
+
+
+async def _build_into_cluster_store(builder: _Builder) -> str:
     cluster_store = builder.sources.cluster
     assert cluster_store is not None
-    async with builder.build(request) as image:
+    async with builder.build() as image:
         # First, or a reboot could discard the image after it has taken the previous one's names.
         builder.store.layers.flush()
         cluster_store.add(image)
-        cluster_store.tag(image, names)
+        cluster_store.tag(image, builder.job.names)
+        builder.built_images.add_for_cluster(image, builder.job.names)
     cluster_store.flush()
     cluster_store.remove_nameless()
+    return image.id
 
 
-async def _build_into_file(
-    builder: _Builder, request: Request, names: Sequence[str], path: Path
-) -> None:
-    async with builder.build(request) as image:
+async def _build_into_file(builder: _Builder, path: Path, is_for_cluster: bool) -> str:
+    async with builder.build() as image:
         with path.open("wb") as file:
-            await export(builder.store, image, names, file)
+            image_id = await export(builder.store, image, builder.job.names, file)
         warn_of_stand_in_ids(image, builder.store, builder.progress)
+        if is_for_cluster:
+            builder.built_images.add_for_cluster(image, builder.job.names)
+    return image_id
 
 
 @contextmanager
-def _prepare_builder(
-    spec: ClusterSpec | None, report: Callable[[str], None], *, always_pull: bool
-) -> Iterator[_Builder]:
+def _prepare_builder(job: BuildJob, spec: ClusterSpec | None) -> Iterator[_Builder]:
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
         if spec.privileged and os.geteuid() == 0:  # with root_squash, root's files are nobody's
-            _report_problems(file_systems.cluster_problems(spec), spec, report)
+            _report_problems(file_systems.cluster_problems(spec), spec, job.report)
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
     # Directories are chosen first, while this process still has the user's own IDs.
     cache_directory = _lasting_cache_directory(spec)
-    sources = open_image_sources(spec, always_pull=always_pull)
+    sources = open_image_sources(spec, always_pull=job.always_pull)
     cluster = spec if sources.cluster else None
     isolation = enter_isolation(cluster)
     with ExitStack() as cleanup:
@@ -138,9 +166,15 @@ def _prepare_builder(
             layers = LayerStore(cleanup.enter_context(temporary()))
         is_traced = isolation.mode.is_traced
         problems = file_systems.build_problems(layers.path, cluster, is_traced=is_traced)
-        _report_problems(problems, cluster, report)
+        _report_problems(problems, cluster, job.report)
         store = _open_cache(layers, isolation.owners)
-        yield _Builder(sources=sources, store=store, mode=isolation.mode, progress=Progress(report))
+        yield _Builder(
+            job=job,
+            sources=sources,
+            store=store,
+            mode=isolation.mode,
+            progress=Progress(job.report),
+        )
 
 
 def _lasting_cache_directory(spec: ClusterSpec | None) -> Path | None:

@@ -1,70 +1,162 @@
-"""Loads locally built images into a cluster's nodes, without a registry, and removes images."""
+"""Loads images of this machine, and archives, into a cluster's nodes without a registry."""
 
 import asyncio
-import os
-import re
-import shutil
 import subprocess
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.cluster import host_isolation
 from pybernetes.cluster.data_dirs import expand
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.engine.builder.cache import BuildCache
+from pybernetes.engine.core import references
+from pybernetes.engine.core.configuration import architecture_of
 from pybernetes.engine.core.manifests import ImageError
-from pybernetes.engine.core.references import DIGEST, parse
-from pybernetes.engine.images import load, location
-from pybernetes.engine.images.layer_store import BUILDS, LayerStore
-from pybernetes.engine.images.store import ImageEntry, Store
-from pybernetes.linux.temporary import temporary_directory
+from pybernetes.engine.host.owner_keeping import detect_owner_keeping
+from pybernetes.engine.images import load
+from pybernetes.engine.images.built import DAMAGED, BuiltImage
+from pybernetes.engine.images.layer_store import kind
+from pybernetes.engine.images.store import EMPTY_LAYER, DamagedImage, Store, has_owners
+from pybernetes.formats.platforms import architecture_mismatch
 from pybernetes.machinery.host_restrictions import Restriction
-from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.runtime.detect import (
     START_TIMEOUT_S,
     auto_choice,
     detect_runtime,
 )
 
-ENGINES = ("docker", "podman")
-"""The container engines that may have locally built images."""
-ID_PREFIX = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
+from . import local_images
+from .local_images import EngineImage, find_in_engine, run_tool
 
 
-@dataclass(frozen=True, slots=True)
-class Space:
-    """The disk space of the layers in a cluster's image store."""
+def load_image(
+    spec: ClusterSpec,
+    source: str,
+    name: str,
+    *,
+    may_be_file: bool = True,
+    report: Callable[[str], None] = lambda _line: None,
+) -> list[str]:
+    """Load an image of this machine, or an archive, into all nodes; return the image names.
 
-    directory: Path
-    total_bytes: int
-    cluster_bytes: int
-    unreferenced_bytes: int
-    build_cache_bytes: int
-    """The cache mounts, and the layers that only the build cache has."""
-
-
-def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool = True) -> list[str]:
-    """Load an engine's image, or an archive, into all nodes; return the image names.
-
-    `name` is for an image that has none. Raises ClusterError.
+    `name` replaces the image's own names. `report` gets notes and warnings. Raises ClusterError.
     """
     runtime = require_images(spec)
-    if runtime == "docker" and _engine_has_image("docker", source):
-        return _tagged([source], name)
     if runtime == "cri" and name:
         raise ClusterError("--as is not supported with the cri runtime; use `ctr images tag`")
-    with _archive(source, may_be_file=may_be_file) as archive:
-        match runtime:
-            case "docker":
-                output = _run("docker", "load", "--quiet", "--input", str(archive))
-                return _tagged([line.partition(": ")[2] for line in output.splitlines()], name)
-            case "cri":
-                return _import_with_ctr(spec, archive)
+    try:
+        if may_be_file and _means_archive(source, runtime):
+            names = _load_archive(spec, runtime, expand(source), name)
+        elif image := local_images.choose(source, spec, report):
+            names = _load_local_image(spec, runtime, image, name)
+        elif may_be_file and expand(source).exists():  # so the error says what it lacks
+            names = _load_archive(spec, runtime, expand(source), name)
+        elif may_be_file:
+            raise ClusterError(local_images.describe_missing(source))
+        else:
+            raise ClusterError(f'image: "{source}" not present locally')
+    except ImageError as error:
+        raise ClusterError(f"{source}: {error}") from error
+    for loaded_name in names:
+        _warn_of_architecture(spec, runtime, loaded_name, report)
+    return names
+
+
+def _means_archive(source: str, runtime: str) -> bool:
+    if runtime == "docker" and find_in_engine("docker", source):
+        return False
+    return local_images.is_archive(expand(source))
+
+
+def _load_local_image(
+    spec: ClusterSpec, runtime: str, image: BuiltImage | EngineImage, name: str
+) -> list[str]:
+    if isinstance(image, EngineImage) and image.engine == runtime:
+        return _tagged([image.name], name)
+    if isinstance(image, BuiltImage) and runtime == "process":
+        new_name = local_images.qualified(name) if name else image.name
+        if _share_layers(spec, image, new_name):
+            return [new_name]
+    with local_images.saved(image) as archive:
+        names = _load_archive(spec, runtime, archive, name)
+    if name or not names:
+        return names
+    # Podman has another name than pods for what the user has typed.
+    alias = references.alias_for(typed=image.name, actual=names[-1])
+    if alias is None:
+        return names
+    _add_name(spec, runtime, names[-1], alias)
+    return [*names, alias]
+
+
+def _share_layers(spec: ClusterSpec, built: BuiltImage, name: str) -> bool:
+    """Give a cluster a built image without a copy; False if it cannot use those layers."""
+    store = Store(spec.image_store)
+    store.open()
+    if store.layers.path != built.store.layers.path or not _suits(spec, built.image.layers):
+        return False
+    image = replace(built.image, built_at=None)
+    with ExitStack() as locks:  # until the image has a name, only the locks keep its layers
         try:
-            return _unpack(spec, archive, name)
-        except ImageError as error:
-            raise ClusterError(f"{source}: {error}") from error
+            if not store.lock_layers(image, locks):
+                return False
+        except DamagedImage as error:
+            raise ImageError(DAMAGED) from error
+        store.add(image)
+        store.tag(image, [name])
+    store.flush()
+    store.tidy()
+    return True
+
+
+def _suits(spec: ClusterSpec, layers: tuple[str, ...]) -> bool:
+    """Return whether these layers keep their owners as those that a cluster's nodes unpack."""
+    owners = detect_owner_keeping()
+    needs_owners = host_isolation.has_real_ids(spec) and not owners.are_recorded
+    return all(
+        layer.startswith(kind(owners)) and has_owners(layer) == needs_owners
+        for layer in layers
+        if layer != EMPTY_LAYER
+    )
+
+
+def _load_archive(spec: ClusterSpec, runtime: str, archive: Path, name: str) -> list[str]:
+    match runtime:
+        case "docker":
+            output = run_tool("docker", "load", "--quiet", "--input", str(archive))
+            return _tagged([line.partition(": ")[2] for line in output.splitlines()], name)
+        case "cri":
+            return _import_with_ctr(spec, archive)
+    return _unpack(spec, archive, name)
+
+
+def _add_name(spec: ClusterSpec, runtime: str, loaded_name: str, alias: str) -> None:
+    match runtime:
+        case "docker":
+            _tagged([loaded_name], alias)
+        case "cri":
+            run_tool(*ctr_images(spec), "tag", "--force", loaded_name, alias)
+        case _:
+            store = Store(spec.image_store)
+            image = store.find(loaded_name)
+            if image is None:
+                raise ImageError("the image has just been removed")
+            store.tag(image, [alias])
+            store.flush()
+
+
+def _warn_of_architecture(
+    spec: ClusterSpec, runtime: str, name: str, report: Callable[[str], None]
+) -> None:
+    """It is no error, because the kernel may have an emulator. `ctr` makes its own check."""
+    architecture = ""
+    if runtime == "docker" and (in_docker := find_in_engine("docker", name)):
+        architecture = in_docker.inspect("Architecture")
+    elif runtime == "process" and (stored := Store(spec.image_store).find(name)):
+        architecture = architecture_of(stored.document)
+    if mismatch := architecture_mismatch(architecture):
+        report(f"Warning: {name} {mismatch}. Its programs run only if the kernel has an emulator.")
 
 
 def require_images(spec: ClusterSpec) -> str:
@@ -86,121 +178,15 @@ def saved_by_runtime(
 ) -> tuple[str, Callable[[Path], object]] | None:
     """Return the ID of an image of Docker or containerd, and a function that saves it."""
     if runtime == "docker":
-        if not _engine_has_image("docker", name):
+        image = find_in_engine("docker", name)
+        if image is None:
             return None
-        id = _run("docker", "image", "inspect", "--format={{.Id}}", "--", name).strip()
-        return id, lambda path: _run("docker", "image", "save", "--output", str(path), id)
+        image_id = image.inspect("Id")
+        return image_id, EngineImage("docker", image_id).save
     command = ctr_images(spec)
-    if not (digest := DIGEST.search(_run(*command, "list", f'name=="{name}"'))):
+    if not (digest := references.DIGEST.search(run_tool(*command, "list", f'name=="{name}"'))):
         return None
-    return digest[0], lambda path: _run(*command, "export", str(path), name)
-
-
-def images_of(spec: ClusterSpec) -> list[ImageEntry]:
-    """Return the images that the nodes of a cluster have. Raises ClusterError."""
-    return list(_store_of(spec).images())
-
-
-def space_of(spec: ClusterSpec) -> Space:
-    """Return the space that a cluster's image store uses. Raises ClusterError."""
-    return _space(_store_of(spec))
-
-
-def _space(store: Store) -> Space:
-    sizes, referenced = store.layers.sizes()
-    own = {layer for each in store.images() for layer in each.image.layers}
-    mounts = sum(BuildCache(store.layers).mounts.sizes().values())
-    built = store.layers.of_builds() - referenced
-    groups = (own, {*sizes} - referenced - built, built)
-    used, unused, cached = (sum(sizes.get(each, 0) for each in names) for names in groups)
-    return Space(store.layers.path, sum(sizes.values()) + mounts, used, unused, cached + mounts)
-
-
-def remove_images(spec: ClusterSpec, references: Sequence[str]) -> Iterator[str]:
-    """Remove names, or images by ID, and yield a line for each. Raises ClusterError.
-
-    An image without a name is freed once no container uses it.
-    """
-    store = _store_of(spec)
-    entries = list(store.images())
-    for entry, names in [_select(entries, each) for each in references]:
-        store.untag(names)
-        store.remove_nameless()
-        left = next((each for each in store.images() if each.image.id == entry.image.id), None)
-        if left is None:
-            note = ""
-        elif any("@" not in each for each in left.names):
-            note = "; the image has another name"
-        else:
-            note = "; the image is freed once no container uses it"
-        yield f"Removed {names[0] if names else entry.image.id[7:19]}{note}"
-
-
-def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
-    """Remove a cluster's unused nameless images, the layers of no cluster, and the build cache.
-
-    Return the freed bytes. `with_names` also removes its unused images that have a name.
-    """
-    has_store = spec and any((spec.image_store / each).exists() for each in ("names", BUILDS))
-    store = Store(spec.image_store) if spec and has_store else None
-    stores = {}
-    if (directory := location.configured()) is not None and directory.exists():
-        stores[directory] = LayerStore(directory)
-        stores[directory].open()
-    if store is not None:
-        store.open()
-        stores[store.layers.path] = store.layers
-    before = [(each, each.sizes()[0]) for each in stores.values()]
-    if store is not None:
-        store.remove_incomplete()
-        store.remove_nameless()
-        for entry in list(store.images()) if with_names else ():
-            store.remove(entry.image.id)
-    mounts = 0
-    for each in stores.values():
-        each.sweep(keep_bytes=0)
-        mounts += BuildCache(each).mounts.trim(keep_bytes=0)
-        BuildCache(each).trim_records(steps_max=0)
-    return mounts + sum(
-        size
-        for each, sizes in before
-        for name, size in sizes.items()
-        if not each.layer(name).exists()
-    )
-
-
-def _select(entries: Sequence[ImageEntry], text: str) -> tuple[ImageEntry, Sequence[str]]:
-    """Return the image of a name or an ID, and the names to remove. Raises ClusterError."""
-    with suppress(ValueError):  # it may be an ID
-        name = str(parse(text))
-        for each in entries:
-            if name in each.names:
-                is_last = all("@" in other or other == name for other in each.names)
-                is_tag = "@" not in name
-                return each, (name, *each.names) if is_last and is_tag else (name,)
-    prefix = ID_PREFIX.fullmatch(text)
-    found = [each for each in entries if prefix and each.image.id[7:].startswith(prefix[1])]
-    if len(found) != 1:
-        problem = "is the start of several image IDs" if found else "is not an image of the cluster"
-        raise ClusterError(f"{text} {problem}; `pybernetes images` lists them")
-    return found[0], found[0].names
-
-
-def _store_of(spec: ClusterSpec) -> Store:
-    """Return the store of a cluster that uses the process runtime. Raises ClusterError."""
-    runtime = runtime_of(spec)
-    if runtime != "process":
-        cache = BuildCache(LayerStore(location.for_builds() or spec.image_store))
-        size_mb = _space(cache.base_images).build_cache_bytes / 1e6 if cache.path.exists() else 0
-        note = f". The build cache has {size_mb:.1f} MB, which `pybernetes images prune` frees"
-        raise ClusterError(
-            f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
-            f" `docker images` or `crictl images`{note if size_mb else ''}"
-        )
-    store = Store(spec.image_store)
-    if spec.data_dir.stat().st_uid == os.geteuid():  # root must create nothing for another user
-        store.open()
-    return store
+    return digest[0], lambda path: run_tool(*command, "export", str(path), name)
 
 
 def runtime_of(spec: ClusterSpec) -> str:
@@ -226,8 +212,8 @@ def ctr_images(spec: ClusterSpec) -> tuple[str, ...]:
 def _import_with_ctr(spec: ClusterSpec, archive: Path) -> list[str]:
     """Import into containerd. Since 2.0, `ctr` prints whole names only with `--local`."""
     command = (*ctr_images(spec), "import")
-    flags = ["--local"] if "--local" in _run(*command, "--help") else []  # 1.6 lacks it
-    output = _run(*command, *flags, str(archive))
+    flags = ["--local"] if "--local" in run_tool(*command, "--help") else []  # 1.6 lacks it
+    output = run_tool(*command, *flags, str(archive))
     return [line.split()[1] for line in output.splitlines() if "unpacking" in line]
 
 
@@ -235,7 +221,7 @@ def _tagged(images: list[str], name: str) -> list[str]:
     """Tag a Docker image as `name`, if that is given; return the names to report."""
     if not name:
         return images
-    _run("docker", "image", "tag", "--", images[-1], name)
+    run_tool("docker", "image", "tag", "--", images[-1], name)
     return [name]
 
 
@@ -248,44 +234,3 @@ def _unpack(spec: ClusterSpec, archive: Path, name: str) -> list[str]:
     if result.returncode != 0:
         raise ImageError(result.stderr.strip() or f"unpacking ended with {result.returncode}")
     return result.stdout.split()
-
-
-@contextmanager
-def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
-    """Yield `source` as an archive: a file or directory, or an image saved from an engine."""
-    path = expand(source)
-    if may_be_file and path.exists():
-        yield path
-        return
-    engine = next((each for each in ENGINES if _engine_has_image(each, source)), None)
-    if engine is None and not may_be_file:
-        raise ClusterError(f'image: "{source}" not present locally')
-    if engine is None:
-        installed = " or ".join(each for each in ENGINES if shutil.which(each))
-        where = (
-            f"an image of {installed}"
-            if installed
-            else "an image (Docker and Podman are not installed)"
-        )
-        raise ClusterError(f"{source} is neither a file nor {where}")
-    with temporary_directory() as directory:
-        path = directory / "image.tar"
-        _run(engine, "image", "save", "--output", str(path), source)
-        yield path
-
-
-def _engine_has_image(engine: str, image: str) -> bool:
-    if shutil.which(engine) is None:
-        return False
-    command = (engine, "image", "inspect", "--", image)
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
-
-
-def _run(*command: str) -> str:
-    try:
-        result = subprocess.run(command, capture_output=True, text=True, check=False)
-    except FileNotFoundError as error:
-        raise ClusterError(f"{command[0]} is not installed") from error
-    if result.returncode != 0:
-        raise ClusterError(f"{' '.join(command[:2])}: {result.stderr.strip()}")
-    return result.stdout

@@ -17,7 +17,7 @@ from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions, names
 from pybernetes.rules import pod_configuration
 
-from . import changes, probes, steps, tracer
+from . import changes, probes, run_events, steps, tracer
 from .findings import LogRequest, Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, created, message_of, pluralize
 from .probes import Run
@@ -45,6 +45,8 @@ _NO_IMAGES: Final = re.compile(r"no image provides a command|this node does not 
 _RUNS_AS_ROOT: Final = re.compile(r"has runAsNonRoot and image|runAsUser breaks non-root policy")
 _NO_PROGRAM: Final = re.compile(r"no such file|executable file not found", re.IGNORECASE)
 _EXIT_CODES: Final = {126: "the command is not executable", 127: "a command was not found"}
+_EXEC_FAILURE_CODES: Final = (1, 126, 128, 255)
+"""How runtimes and shells report a program that the kernel cannot run."""
 _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in signal.Signals}
 
 
@@ -76,6 +78,17 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
 
 def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     """Return why a container terminated."""
+    cause = _ended(inquiry, run, end)
+    mismatch = run_events.message(
+        inquiry, run.pod, run.container.name, end.started_at, "ImageArchitectureMismatch"
+    )
+    if mismatch is None or end.exit_code not in _EXEC_FAILURE_CODES:
+        return cause
+    advice = "Use an image for the node's architecture, or build it on such a machine"
+    return cause._replace(evidence=[f"{mismatch}.", *cause.evidence], next=steps.say(advice))
+
+
+def _ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     pod, container, status, _ = run
     if end.reason in _START_REASONS:
         return _cannot_start(inquiry, run, "RunContainerError", end.message)

@@ -3,19 +3,16 @@
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.host_restrictions import Restriction, parse_traced
 
-from . import steps
+from . import run_events, steps
 from .findings import Finding
-from .inquiry import Inquiry, clamp_time, first_seen, last_seen, message_of
+from .inquiry import Inquiry
 from .steps import Steps, with_cause
-
-CREATION_MAX: Final = timedelta(seconds=30)
-"""How long the event NotIsolated may precede the container's start."""
 
 _WORD: Final = r"(?<![\w/.-])"
 """The start of a word that is not part of a path."""
@@ -34,17 +31,9 @@ _LIMITS: Final = {
 def find(
     inquiry: Inquiry, pod: Pod, container: str, started: datetime | None, reason: str
 ) -> tuple[str, Restriction] | None:
-    """Return the text and the restriction of an event about the run that `started`.
-
-    Events outlive a restart with isolation, so older ones do not count. The exception is the
-    current crash loop, whose later events may be rate-limited.
-    """
-    since = clamp_time(started) - CREATION_MAX * (reason == "NotIsolated")
-    since = min([since, *map(first_seen, inquiry.warnings(pod, "BackOff")[:1])])
-    for event in inquiry.warnings(pod, reason):
-        if event.involved_object.field_path.endswith(f"{{{container}}}"):
-            return parse_traced(message_of(event)) if last_seen(event) >= since else None
-    return None
+    """Return the text and the restriction of an event about the run that `started`."""
+    message = run_events.message(inquiry, pod, container, started, reason)
+    return None if message is None else parse_traced(message)
 
 
 def restriction(

@@ -35,6 +35,7 @@ _REASONS_WITH_RULES: Final = frozenset(
         *("BackOff", "Failed", "FailedCreate", "FailedScheduling", "FailedCreatePodSandBox"),
         *("FailedMount", "Unhealthy", "NodeNotReady", "PolicyTooLarge", "SyncLoadBalancerFailed"),
         *("NotTriggerScaleUp", "ScaleDownFailed", "TracerLimit"),
+        "ImageArchitectureMismatch",
     }
 )
 _HARMLESS: Final = ("DNSConfigForming", "NoMountPropagation", "ProbeWarning", "UnsupportedSchedule")

@@ -1,33 +1,36 @@
 """Finds the image that FROM or --from names, in the first of these places that has it.
 
 1. An image that was loaded or built for the cluster, or any image of its Docker or containerd.
-2. An image that an earlier build has pulled.
-3. An image that a node has pulled. It comes later, because it may be older than a `build --pull`.
-4. The registry's image.
+2. An image that the user has built without a cluster.
+3. An image that an earlier build has pulled.
+4. An image that a node has pulled. It comes later, because it may be older than a `build --pull`.
+5. The registry's image.
 """
 
 import platform
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from pybernetes.formats.go_json import fields
-from pybernetes.formats.platforms import go_architecture
+from pybernetes.formats.platforms import architecture_mismatch
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
 from ..core import references
+from ..core.configuration import architecture_of
 from ..core.logins import Login
 from ..core.manifests import ImageError
 from ..core.references import Reference
-from ..images import archives
+from ..images import archives, save
+from ..images.built import DAMAGED
 from ..images.layer_store import is_recorded
 from ..images.layers import ensure_real
 from ..images.store import DamagedImage, Store, StoredImage
 from .workspace import Workspace
 
 SaveArchive = Callable[[Path], object]
-"""Writes an image of Docker or containerd to a file."""
+"""Writes an image that is kept elsewhere to a file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,6 +41,8 @@ class ImageSources:
     """The images of a cluster on the process runtime."""
     find_in_runtime: Callable[[str], tuple[str, SaveArchive] | None] | None = None
     """Looks up a name in the cluster's Docker or containerd; the result starts with the ID."""
+    user: Store | None = None
+    """The images that the user has built without a cluster."""
     always_pull: bool = False
     insecure_registries: Sequence[str] = ()
     mirrors: Sequence[tuple[str, str]] = ()
@@ -61,7 +66,8 @@ class BaseImages:
             image = await self._lock_or_pull(references.parse(name))
         except (ValueError, ImageError) as error:
             raise ImageError(f"{name or 'the empty image name'}: {error}") from error
-        _check_architecture(name, image)
+        if mismatch := architecture_mismatch(architecture_of(image.document)):
+            raise ImageError(f"{name} {mismatch}")
         has_records = is_recorded(self._store.layer(image.layers[0]))
         if has_records and not self._store.owners.are_recorded:  # it was loaded for the tracer
             return replace(image, layers=await ensure_real(self._store, image.layers, self._locks))
@@ -83,18 +89,33 @@ class BaseImages:
         """Return a locked image that this machine has already."""
         cluster_image = self._sources.cluster.find(name) if self._sources.cluster else None
         if cluster_image and not cluster_image.digest:  # loaded or built
-            if not await self._lock_layers(cluster_image):
-                # No pull follows, because the registry may have another image of that name.
-                raise ImageError("its layers are damaged; load or build it again")
-            return cluster_image
+            return await self._lock_irreplaceable(cluster_image)
         find_in_runtime = self._sources.find_in_runtime
         if find_in_runtime and (runtime_image := await in_thread(find_in_runtime, name)):
             image_id, save_archive = runtime_image
-            return await self._import_from_runtime(image_id, save_archive)
+            return await self._import(image_id, save_archive, "the cluster's runtime")
+        user_store = self._sources.user
+        if user_store and (user_image := user_store.find(name)):
+            return await self._lock_user_image(user_store, user_image)
+        if user_store and user_store.has_lost(name):
+            raise ImageError(DAMAGED)
         for pulled in (self._store.find(name), cluster_image):
             if pulled and await self._lock_unless_outdated(pulled):
                 return pulled
         return None
+
+    async def _lock_irreplaceable(self, image: StoredImage) -> StoredImage:
+        """Lock an image that no pull may replace: the registry may have another of that name."""
+        if not await self._lock_layers(image):
+            raise ImageError(DAMAGED)
+        return image
+
+    async def _lock_user_image(self, user_store: Store, image: StoredImage) -> StoredImage | None:
+        has_same_layer_store = user_store.layers.path == self._store.layers.path
+        if has_same_layer_store and not self._store.is_outdated(image.layers[0]):
+            return await self._lock_irreplaceable(image)
+        save_archive = partial(save.save, user_store, image.id, ())
+        return await self._import(image.id, save_archive, "your images")
 
     async def _lock_unless_outdated(self, image: StoredImage) -> bool:
         return not self._store.is_outdated(image.layers[0]) and await self._lock_layers(image)
@@ -109,16 +130,16 @@ class BaseImages:
             self._store.use(image)
         return is_complete
 
-    async def _import_from_runtime(
-        self, image_id: str, save_archive: SaveArchive
+    async def _import(
+        self, image_id: str, save_archive: SaveArchive, origin: str
     ) -> StoredImage | None:
-        """Return a locked copy of an image of Docker or containerd, which is cached by its ID."""
+        """Return a locked copy of an image that is kept elsewhere. The copy is cached by its ID."""
         _algorithm, _, hex_digest = image_id.partition(":")
         name = str(references.parse(f"imported:{hex_digest}"))
         image = self._store.find(name)
         if image and await self._lock_unless_outdated(image):
             return image
-        self._progress.show("copying it from the cluster's runtime")
+        self._progress.show(f"copying it from {origin}")
         with self._store.layers.temporary() as (directory, _lock):
             archive = directory / "image.tar"
             await in_thread(save_archive, archive)
@@ -145,9 +166,3 @@ class BaseImages:
             mirrors=self._sources.mirrors,
         )
         return await puller.pull(reference, logins)
-
-
-def _check_architecture(name: str, image: StoredImage) -> None:
-    architecture = fields(image.document).get("architecture")
-    if architecture and architecture != go_architecture(platform.machine()):
-        raise ImageError(f"{name} is for {architecture}, and other architectures are not supported")

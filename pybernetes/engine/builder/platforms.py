@@ -27,7 +27,25 @@ def check_platform(text: str) -> None:
     system, _, rest = text.lower().partition("/")
     architecture, _, variant = rest.partition("/")
     if system != "linux" or not _is_our_architecture(architecture or ARCHITECTURE, variant):
-        raise ValueError(f"--platform={text} is not supported; this machine is {PLATFORM}")
+        raise _unsupported(text)
+
+
+def check_target_platforms(text: str) -> None:
+    """Raise ValueError unless the --platform of a build lists only this machine's platform.
+
+    The variant must be the same too, because a Dockerfile can read it in TARGETVARIANT.
+    """
+    for item in text.split(","):
+        if item == "local":
+            continue
+        check_platform(item)
+        match item.split("/", maxsplit=2):
+            case [_system, architecture, variant] if normalise(architecture, variant)[1] != VARIANT:
+                raise _unsupported(item)
+
+
+def _unsupported(text: str) -> ValueError:
+    return ValueError(f"--platform={text} is not supported; this machine is {PLATFORM}")
 
 
 def _is_our_architecture(name: str, variant: str = "") -> bool:

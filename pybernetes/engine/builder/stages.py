@@ -3,7 +3,7 @@
 A stage is built in four passes, so that a mistake is reported before a slow step runs, and so that
 the output of its steps stays together:
 
-1. Get its base, which may be an earlier stage.
+1. Refuse the flags that are not supported, and get its base, which may be an earlier stage.
 2. Plan: substitute the variables of all instructions, and check that the context has their files.
 3. Get the stages and images that its steps name with --from.
 4. Perform the steps.
@@ -23,6 +23,7 @@ from . import selection
 from .bases import BaseImages
 from .cache import CachedStep
 from .core.errors import BuildError
+from .core.flags import check_supported
 from .core.instructions import Instruction, parse_instructions
 from .core.patterns import clean_path, has_wildcard
 from .core.settings import Settings
@@ -56,7 +57,7 @@ async def build_target(workspace: Workspace, bases: BaseImages) -> StageImage:
     image = await stages.build(target_index)
     for name in sorted(request.build_args.keys() - stages.declared_variables):
         workspace.progress.warn(f"no ARG instruction has used --build-arg {name}")
-    return image
+    return replace(image, settings=image.settings.with_labels(request.labels))
 
 
 def _target_index(request: Request) -> int:
@@ -102,11 +103,13 @@ class _Stages:
         if index in self._built_stages:
             return self._built_stages[index]
         from_instruction, *own_instructions = self._stages[index].instructions
+        _check_flags(own_instructions)
         with _failing_at(from_instruction):
             base = await self._get_base(index, from_instruction)
         image = replace(base, settings=base.settings.for_new_stage())
 
         triggers = _parse_triggers(base.settings, from_instruction.line)
+        _check_flags(triggers)
         plan = self._plan([*triggers, *own_instructions], image.settings)
 
         all_origins = [await self._get_origins(index, planned) for planned in plan]
@@ -199,6 +202,12 @@ def _parse_triggers(base: Settings, from_line: int) -> list[Instruction]:
     except BuildError as error:
         raise BuildError(f"ONBUILD of the base: {error}", from_line) from error
     return [replace(trigger, line=from_line) for trigger in triggers]
+
+
+def _check_flags(instructions: list[Instruction]) -> None:
+    for instruction in instructions:
+        with _failing_at(instruction):
+            check_supported(instruction.flags)
 
 
 def _require_sources(step: Copy, context: FileTree) -> None:

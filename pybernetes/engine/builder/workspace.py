@@ -30,6 +30,7 @@ class Request:
     target: str = ""
     """The name of a stage; empty for the last stage."""
     build_args: Mapping[str, str]
+    labels: Mapping[str, str]
     secrets: Mapping[str, bytes]
     uses_cache: bool = True
 

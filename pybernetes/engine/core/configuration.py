@@ -42,6 +42,11 @@ def configuration(document: Any) -> Configuration:
     )
 
 
+def architecture_of(document: Any) -> str:
+    """Return the architecture in an image config, such as `arm64`; empty if it has none."""
+    return str(fields(document).get("architecture") or "")
+
+
 def arguments(image: Configuration, command: Sequence[str], args: Sequence[str]) -> list[str]:
     """Return a container's argv; `command` replaces both ENTRYPOINT and CMD."""
     if command:

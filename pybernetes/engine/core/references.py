@@ -81,6 +81,24 @@ def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
     return (reference.registry, reference.path) not in pulled_from
 
 
+def alias_for(*, typed: str, actual: str) -> str | None:
+    """Return what a short name means to a pod, if an engine has resolved it to another name.
+
+    For Podman `shop:dev` is `localhost/shop:dev`, and for a pod `docker.io/library/shop:dev`.
+    None if both mean the same, or if `typed` is no short form of `actual`, such as an ID.
+    """
+    try:
+        for_pods = parse(typed)
+        for_engine = parse(actual)
+    except ValueError:
+        return None
+    short_path = for_pods.path.removeprefix(OFFICIAL)
+    has_same_end = f"/{for_engine.path}".endswith(f"/{short_path}")
+    if for_pods == for_engine or for_pods.tag != for_engine.tag or not has_same_end:
+        return None
+    return str(for_pods)
+
+
 def _split_registry(text: str) -> tuple[str, str]:
     """Split off the registry, if the first path component looks like a host name."""
     host, slash, rest = text.partition("/")

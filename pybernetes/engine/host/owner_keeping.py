@@ -9,8 +9,10 @@ agree with its files until the agent restarts, even if the host's settings chang
 
 from typing import Final, NamedTuple
 
+from pybernetes.linux import users
 from pybernetes.machinery.host_restrictions import Restriction
 
+from . import user_namespace
 from .privileges import is_root
 
 
@@ -28,6 +30,20 @@ class OwnerKeeping(NamedTuple):
 
 REAL_OWNERS: Final = OwnerKeeping(traced_because=None)
 """Files get their owners with chown, as far as this process may call it."""
+
+
+def become_root_if_possible() -> None:
+    """Enter a user namespace with the user's subordinate IDs, where files have their real owners.
+
+    This process must have only one thread. Raises OSError.
+    """
+    from . import restrictions  # Linux only
+
+    if is_root() or restrictions.restriction(network=False):
+        return
+    on_host = user_namespace.host_ids()
+    users.enter_own()
+    user_namespace.record_entry(on_host)
 
 
 def detect_owner_keeping() -> OwnerKeeping:

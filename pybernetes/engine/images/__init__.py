@@ -8,6 +8,7 @@ Where images come from. Both ways end in `add`:
 Where they are kept:
 
 - `store`: the names and configs of one cluster's images
+- `built`: those of the images that builds have named, which `load` can give to any cluster
 - `layer_store`: the layers, which clusters share at a `location`, and whose `seals` reveal damage
 - `file_trees` reads the files of stored layers, without mounting them
 
@@ -17,5 +18,5 @@ How a tar archive (`tar_format`) becomes a layer:
 - `unpack` is the confined program that does the work, with `layer_reader`, `extraction`,
   `symlinks` and `whiteouts`
 
-The way back: `pack` turns a layer into a tar archive, and `export` an image.
+The way back: `pack` turns a layer into a tar archive, and `export` an image, also for `save`.
 """

@@ -26,8 +26,11 @@ SCHEMA_VERSION = 2
 
 async def export(
     store: UnpackingStore, image: StoredImage, names: Sequence[str], file: IO[bytes]
-) -> None:
-    """Write an image whose layers are locked to a seekable file. Raises OSError."""
+) -> str:
+    """Write an image whose layers are locked to a seekable file; return its ID there.
+
+    Raises OSError.
+    """
     archive = _ArchiveWriter(file)
     layers = [
         await archive.add(pack_layer(store.layer(name), store.owners))
@@ -41,6 +44,7 @@ async def export(
     await archive.add_json({"imageLayoutVersion": "1.0.0"}, path="oci-layout")
     await archive.add_json(_docker_manifest(config, layers, names), path=DOCKER_LIST)
     file.write(END_OF_ARCHIVE)
+    return config.digest
 
 
 class _ArchiveWriter:

@@ -7,6 +7,8 @@
 - `seals/LAYER`: its `Seal`. Up to version 0.3.0 there were none, and names had no `kind`
 - `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
+- `images/`, `names/`: images whose layers are kept too: a private store's cluster's, or else
+  those that the user has built without a cluster (`built.py`)
 - `builds/`: the build cache (`builder/cache.py`), whose layers expire like those of no cluster
 
 A layer's life: `begin` gives it a staging directory, `finish` seals it and moves it into place,

@@ -10,12 +10,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from pybernetes.linux import users
-
 from ..core.manifests import ImageError
-from ..host import user_namespace
-from ..host.owner_keeping import detect_owner_keeping
-from ..host.restrictions import restriction
+from ..host.owner_keeping import become_root_if_possible, detect_owner_keeping
 from . import archives
 from .store import UnpackingStore
 
@@ -37,11 +33,8 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
 
 def main(directory: str, archive: str, name: str) -> None:
     """Print the names of the loaded images, or exit with the cause of a failure."""
-    on_host = user_namespace.host_ids()
     try:
-        if restriction(network=False) is None:  # otherwise this user owns every file
-            users.enter_own()
-            user_namespace.record_entry(on_host)
+        become_root_if_possible()
         names = load(Path(directory), Path(archive), name)
         sys.stdout.write("\n".join(names))
     except (ImageError, OSError) as error:

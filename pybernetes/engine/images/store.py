@@ -57,6 +57,8 @@ class StoredImage:
     """The manifest digest in the registry; empty if loaded from an archive."""
     keys: tuple[str, ...] = ("",)
     """Hashes of the credentials that pulled it; "" means an anonymous pull."""
+    built_at: datetime | None = None
+    """When a build last gave it the name by which it was found; only `BuiltImages` has this."""
 
     @property
     def configuration(self) -> Configuration:
@@ -81,6 +83,7 @@ class _NameRecord(TypedDict):
     id: str
     digest: NotRequired[str]
     keys: NotRequired[list[str]]
+    built_at: NotRequired[str]
     implied: NotRequired[bool]
     """Whether the name is a digest that only came with a tag, and so does not keep the image."""
 
@@ -94,7 +97,10 @@ class Store:
     """The images in one directory. Methods block for milliseconds, unless noted otherwise."""
 
     def __init__(self, path: Path, *, borrowed_layers: LayerStore | None = None) -> None:
-        """With `borrowed_layers`, the images are only a cache: that store may drop their layers."""
+        """With `borrowed_layers`, the images are only a cache: that store may drop their layers.
+
+        The exception is a `path` that is that store's own directory, whose images it always keeps.
+        """
         self.path = path
         self._is_cache = borrowed_layers is not None
         self.layers = borrowed_layers or self._chosen() or LayerStore(path, is_shared=False)
@@ -138,6 +144,10 @@ class Store:
         name_record = self._read_name(name)
         return self._read_image(name_record) if name_record else None
 
+    def has_lost(self, name: str) -> bool:
+        """Return whether a name is still recorded although its image has lost a layer."""
+        return self._read_name(name) is not None and self.find(name) is None
+
     def _read_name(self, name: str) -> _NameRecord | None:
         record = read_record(self._name_path(name))
         return cast(_NameRecord, record) if record else None
@@ -146,6 +156,7 @@ class Store:
         record = read_record(self._image_path(name_record["id"]))
         if not record or not all(self.layer(layer).exists() for layer in record["layers"]):
             return None
+        built_at = name_record.get("built_at")
         return StoredImage(
             id=name_record["id"],
             layers=tuple(record["layers"]),
@@ -153,6 +164,7 @@ class Store:
             document=record["document"],
             digest=name_record.get("digest", ""),
             keys=tuple(name_record.get("keys", [""])),
+            built_at=datetime.fromisoformat(built_at) if built_at else None,
         )
 
     def find_intact(self, name: str) -> StoredImage | None:
@@ -207,6 +219,8 @@ class Store:
         record = _NameRecord(
             name=name, id=image.id, digest=image.digest, keys=sorted(keys), implied=is_implied
         )
+        if image.built_at:
+            record["built_at"] = image.built_at.isoformat()
         _write_record(self._name_path(name), record)
 
     def untag(self, names: Iterable[str]) -> None:

@@ -12,6 +12,7 @@ from typing import Protocol
 from pybernetes.engine.core.logins import Login, key_of, matching
 from pybernetes.engine.core.references import Reference, is_loaded, parse
 from pybernetes.engine.images.docker_login import DockerLogin
+from pybernetes.formats.platforms import architecture_mismatch
 
 from ..core.pods.observed import Image
 from .protocol import ContainerConfig, EmitEvent, StartError
@@ -96,6 +97,15 @@ class Pulls:
             text = f"Pulling without the Docker login for {reference.registry}: {error}"
             emit("FailedToRetrieveDockerLogin", text)
         return logins
+
+
+def warn_of_architecture(name: str, architecture: str, emit: EmitEvent) -> None:
+    """Report an image of another architecture. It is started anyway, for an emulator.
+
+    Differs: a kubelet leaves only "exec format error" in the container's log.
+    """
+    if mismatch := architecture_mismatch(architecture):
+        emit("ImageArchitectureMismatch", f'Container image "{name}" {mismatch}')
 
 
 def reference_of(name: str) -> Reference:

@@ -156,6 +156,24 @@ def test_with_sudo_the_cluster_runs_as_root_and_the_files_are_the_users(runner: 
     assert runner.step("kind get clusters; kind delete cluster; kind get clusters") == "kind\n"
 
 
+@pytest.mark.needs("sudo", "busybox")
+def test_with_sudo_kind_loads_an_image_that_the_user_has_built(runner: Runner) -> None:
+    runner.machine.run("bash", "-ec", ALLOW_SUDO)
+    (runner.home / "bin/docker").write_text("#!/bin/sh\nexit 1")
+    (runner.home / "Dockerfile").write_text("FROM scratch\nCOPY busybox /")
+    shutil.copy(shutil.which("busybox") or "", runner.home)
+    assert runner.action("main", install_only="true").returncode == 0
+    output = runner.step("""
+        trap 'kind delete cluster' EXIT
+        pybernetes build --quiet -t shop:dev . >/dev/null
+        kind create cluster
+        kind load docker-image shop:dev
+        kubectl run shop --image=shop:dev --restart=Never -- /busybox stat -c %u /busybox >&2
+        kubectl wait pod/shop --for=jsonpath={.status.phase}=Succeeded --timeout=120s >&2
+        kubectl logs shop""")
+    assert output == "0\n"
+
+
 def test_without_sudo_the_cluster_is_rootless_and_each_substitute_gets_a_warning(
     runner: Runner,
 ) -> None:

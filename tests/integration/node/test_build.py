@@ -10,7 +10,15 @@ from pybernetes.cluster.spec import ClusterSpec, save
 from tests.support.builds import images
 from tests.support.builds.contexts import base
 from tests.support.builds.projects import project_in
-from tests.support.image_layers import Entry, archive, busybox, digest_of, image, layer
+from tests.support.image_layers import (
+    ARCHITECTURE,
+    Entry,
+    archive,
+    busybox,
+    digest_of,
+    image,
+    layer,
+)
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, run
 from tests.support.requirements import require_runtime
 from tests.support.rootless_user import create
@@ -231,6 +239,8 @@ def test_a_download_must_match_its_checksum(project):
         ("COPY missing /", "", "Dockerfile:2: COPY: missing is not in the context"),
         ("COPY --from=0 a /", "", "Dockerfile:2: COPY: --from=0 must name an earlier stage"),
         ("RUN --mount=type=ssh true", "", "Dockerfile:2: RUN: --mount=type=ssh is not supported"),
+        ("RUN --network=none true", "", "Dockerfile:2: RUN: --network=none is not supported"),
+        ("RUN --device=gpu true", "", "Dockerfile:2: RUN: --device=gpu is not supported"),
         ("FROM --platform=linux/mips BASE", "", "Dockerfile:2: FROM: --platform=linux/mips is not"),
         ("COPY Dockerfile /.wh.etc", "", "Dockerfile:2: COPY: /.wh.etc: in an image, no name can"),
         (
@@ -239,6 +249,12 @@ def test_a_download_must_match_its_checksum(project):
             "Dockerfile:127: COPY: it has 128 layers, and at most 127",
         ),
         ("#" * (1 << 20), "", "Dockerfile is larger than 1 MiB"),
+        ("RUN echo why; exit 3", "--quiet", "  why\npybernetes: Dockerfile:2: RUN: the command"),
+        ("", "--platform=local,linux/mips", "--platform=linux/mips is not supported"),
+        ("", f"--platform=linux/{ARCHITECTURE}/v9", "/v9 is not supported"),
+        ("", "--label==1", "--label: expected NAME=VALUE, not '=1'"),
+        ("", "--load", "--load cannot be combined with --output"),
+        ("", "--iidfile=/dev/null", "--iidfile: /dev/null is not a regular file"),
         ("", "--target=test", "Dockerfile: there is no stage test"),
         ("", "--tag=Shop", "--tag Shop: invalid reference format"),
         ("", "--secret=id=a,env=UNSET", "--secret id=a: the variable UNSET is not set"),
@@ -251,6 +267,42 @@ def test_a_failure_names_its_line_and_cause(project, lines, flags, message):
     project.write("FROM BASE", lines)
     assert message in project.failure(*flags.split())
     assert not project.archive.exists()
+
+
+def test_an_unsupported_flag_does_no_harm_in_a_stage_that_is_not_needed(project):
+    project.write(
+        "FROM BASE AS test",
+        "RUN --network=none --security=insecure --device=gpu --mount=type=ssh true",
+        "ADD --keep-git-dir=true https://example.invalid/tool.git /src",
+        "FROM scratch",
+        "ONBUILD RUN --network=none true",
+        "ADD --keep-git-dir=true Dockerfile /",
+    )
+    project.build()
+    assert "/Dockerfile" in project.image
+    assert "Dockerfile:2: RUN: --device=gpu is not" in project.failure("--target=test")
+
+
+def test_dockers_flags_that_cannot_change_the_image_are_accepted(project):
+    project.write("FROM BASE", "LABEL a=1 b=2")
+
+    def build(*flags):
+        result = project.attempt("buildx", "build", "-qt", "shop", *flags, project.context)
+        assert result.returncode == 0, result.stderr
+        return result.stdout, result.stderr
+
+    image_id, no_output = build(f"--iidfile={project.context}/id")
+    assert (image_id, no_output) == ((project.context / "id").read_text() + "\n", "")
+    harmless = (
+        "--load --rm --force-rm=true --compress --progress=plain --network host --pull=false"
+        f" --provenance=false --sbom=false --platform linux/{ARCHITECTURE} --output type=docker"
+    )
+    assert build(*harmless.split()) == (image_id, "")
+    warning = "warning: --cache-to has no effect: only the local build cache is written\n"
+    assert build("--cache-to", "type=inline") == (image_id, warning)
+
+    project.build("--label=b=$HOME = x", "--label=c")
+    assert project.image["Labels"] == json.dumps({"a": "1", "b": "$HOME = x", "base": "1", "c": ""})
 
 
 def test_a_cluster_that_cannot_take_the_image_is_refused_before_the_build(project):

@@ -29,7 +29,8 @@ from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import archives, location
 from pybernetes.engine.images.store import UnpackingStore
 from pybernetes.linux.files import sync_file_system
-from pybernetes.operations.images import load_image, prune_images, remove_images
+from pybernetes.operations.images import load_image
+from pybernetes.operations.stored_images import open_stores, prune_images, remove_images
 from tests.support.image_layers import Entry, archive, digest_of, layer
 from tests.support.waiting import until
 
@@ -129,7 +130,7 @@ def work(spec: ClusterSpec, random: Random, log: Path) -> NoReturn:
                 load_image(spec, str(path), name)
                 os.write(notes, f"{json.dumps([name, build, True])}\n".encode())
             elif UnpackingStore(spec.image_store, REAL_OWNERS).find(name):
-                list(remove_images(spec, [name]))
+                list(remove_images(open_stores(spec), [name]))
             if random.random() < 0.4:
                 prune_images(spec, with_names=False)
     except BaseException:

@@ -1,5 +1,8 @@
 """Parses the flags of an instruction, such as `--from=build`. Pure.
 
+An invalid flag is refused wherever it stands, as by BuildKit. A valid one that we cannot honour is
+refused only in a stage that is built.
+
 Source: Dockerfile reference.
 """
 
@@ -10,20 +13,26 @@ from typing import Final
 from .words import quoted_pattern
 
 FLAGS_BY_INSTRUCTION: Final[Mapping[str, tuple[str, ...]]] = {
-    "ADD": ("checksum", "chmod", "chown", "exclude", "link", "unpack"),
+    "ADD": ("checksum", "chmod", "chown", "exclude", "keep-git-dir", "link", "unpack"),
     "COPY": ("chmod", "chown", "exclude", "from", "link", "parents"),
     "FROM": ("platform",),
     "HEALTHCHECK": ("interval", "retries", "start-interval", "start-period", "timeout"),
-    "RUN": ("mount", "network", "security"),
+    "RUN": ("device", "mount", "network", "security"),
 }
-BOOLEAN_FLAGS = ("link", "parents", "unpack")
-REPEATABLE_FLAGS = ("exclude", "mount")
-SUPPORTED_VALUES: Final[Mapping[str, tuple[str, ...]]] = {
+BOOLEAN_FLAGS = ("keep-git-dir", "link", "parents", "unpack")
+REPEATABLE_FLAGS = ("device", "exclude", "mount")
+VALID_VALUES: Final[Mapping[str, tuple[str, ...]]] = {
     **dict.fromkeys(BOOLEAN_FLAGS, ("true", "false")),
+    "network": ("default", "host", "none"),
+    "security": ("insecure", "sandbox"),
+}
+"""A flag that is not listed takes any value."""
+SUPPORTED_VALUES: Final[Mapping[str, tuple[str, ...]]] = {
+    "device": (),
     "network": ("default", "host"),
     "security": ("sandbox",),
 }
-"""A flag that is not listed takes any value."""
+"""A flag that is not listed is supported with every valid value."""
 QUOTED = quoted_pattern("\\")
 FLAG = re.compile(rf"--(?P<flag>(?:{QUOTED}|\S)*)\s*")
 
@@ -42,17 +51,25 @@ def split_flags(instruction_name: str, text: str) -> tuple[dict[str, list[str]],
     return flags, text
 
 
+def check_supported(flags: Mapping[str, list[str]]) -> None:
+    """Raise ValueError for a valid flag that a build cannot honour."""
+    for name, supported_values in SUPPORTED_VALUES.items():
+        for value in flags.get(name, ()):
+            if value not in supported_values:
+                raise ValueError(f"--{name}={value} is not supported")
+
+
 def _parse_flag(instruction_name: str, text: str) -> tuple[str, str]:
     """Return the name and the value of a flag that is given without its dashes."""
     name, has_value, value = re.sub(QUOTED, _unquote, text).partition("=")
     if name not in FLAGS_BY_INSTRUCTION.get(instruction_name, ()):
-        raise ValueError(f"{instruction_name} --{name} is not supported")
+        raise ValueError(f"{instruction_name} has no flag --{name}")
     if name in BOOLEAN_FLAGS:
         value = value.lower() or "true"
     elif not has_value:
         raise ValueError(f"--{name} needs a value, as in --{name}=VALUE")
-    if name in SUPPORTED_VALUES and value not in SUPPORTED_VALUES[name]:
-        raise ValueError(f"{instruction_name} --{name}={value} is not supported")
+    if name in VALID_VALUES and value not in VALID_VALUES[name]:
+        raise ValueError(f"--{name} must be one of {', '.join(VALID_VALUES[name])}, not {value}")
     return name, value
 
 

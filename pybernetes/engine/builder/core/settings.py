@@ -85,6 +85,12 @@ class Settings:
                 return replace(settings, author=instruction.arguments)
         return settings
 
+    def with_labels(self, labels: Mapping[str, str]) -> Self:
+        """Return the settings with the labels of --label, which override those of LABEL."""
+        if not labels:
+            return self
+        return self._with_config({"Labels": {**self.config.get("Labels", {}), **labels}})
+
     def _with_config(self, changes: Mapping[str, Any]) -> Self:
         """Return the settings with other fields in the configuration; None removes a field."""
         merged = {**self.config, **changes}

@@ -40,6 +40,8 @@ class Image:
     size_bytes: int
     user: str = ""
     """The user in the image config: a name or UID, optionally with a group."""
+    architecture: str = ""
+    """For example `arm64`; empty if the runtime does not say."""
     used_at: datetime | None = None
     """When a container last started from the image, if known."""
     pinned: bool = False

@@ -181,4 +181,5 @@ def _image(details: dict[str, Any]) -> Image:
         names=tuple(name for name in names if "<none>" not in name),
         size_bytes=details["Size"],
         user=(details.get("Config") or {}).get("User", ""),
+        architecture=details.get("Architecture", ""),
     )

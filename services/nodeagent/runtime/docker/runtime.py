@@ -40,7 +40,7 @@ from ..protocol import (
     discard_event,
     remove_pods,
 )
-from ..pulling import Pulls
+from ..pulling import Pulls, warn_of_architecture
 from ..refusals import refuse_apparmor, refuse_root, seccomp_text
 from ..sandbox_files import SandboxFiles
 from .containers import DockerContainers
@@ -198,6 +198,7 @@ class DockerRuntime(ContainerRuntime):
         refuse_apparmor(config)
         seccomp = seccomp_text(self._config, config.security.seccomp)
         image = await self._pulls.ensure(self._images, config, emit)
+        warn_of_architecture(config.image, image.architecture, emit)
         refuse_root(pod, config, image.user)
         await self._remove_old_runs(uid, config)
         name = f"{self._config.node_name}-{uid}-{config.name}-{config.attempt}"

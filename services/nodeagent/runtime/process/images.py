@@ -13,7 +13,7 @@ from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
-from pybernetes.engine.core.configuration import anonymous_volumes, arguments
+from pybernetes.engine.core.configuration import anonymous_volumes, architecture_of, arguments
 from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import Reference
@@ -33,7 +33,7 @@ from ...core.pods.observed import Image
 from ...core.pods.security import user_of_image
 from ...host import private_dirs
 from ..protocol import ContainerConfig, EmitEvent, StartError
-from ..pulling import Pulls, reference_of
+from ..pulling import Pulls, reference_of, warn_of_architecture
 
 if TYPE_CHECKING:
     from pybernetes.engine.images.pull import Puller
@@ -126,6 +126,7 @@ class LocalImages:
         Its layers stay locked until `locks` is closed.
         """
         image = await self._acquire(config, locks, emit)
+        warn_of_architecture(config.image, architecture_of(image.document), emit)
         return ImageRoot(
             image, reference_of(config.image), tuple(map(self.store.layer, image.layers))
         )

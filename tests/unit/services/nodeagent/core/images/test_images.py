@@ -10,7 +10,7 @@ from pybernetes.engine.core import manifests
 from pybernetes.engine.core.configuration import anonymous_volumes, arguments, configuration
 from pybernetes.engine.core.logins import Login, key_of, matching
 from pybernetes.engine.core.manifests import Blob, ImageError
-from pybernetes.engine.core.references import is_loaded, parse
+from pybernetes.engine.core.references import alias_for, is_loaded, parse
 from pybernetes.services.nodeagent.core.images.garbage import (
     Disk,
     Policy,
@@ -23,6 +23,23 @@ from pybernetes.services.nodeagent.core.pods.observed import Image
 
 HEX = "0123456789abcdef" * 4
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("typed", "actual", "alias"),
+    [
+        ("shop:dev", "localhost/shop:dev", "docker.io/library/shop:dev"),
+        ("shop", "quay.io/team/shop:latest", "docker.io/library/shop:latest"),
+        ("team/shop:dev", "localhost/team/shop:dev", "docker.io/team/shop:dev"),
+        ("shop:dev", "docker.io/library/shop:dev", None),
+        ("localhost/shop:dev", "localhost/shop:dev", None),
+        ("shop:dev", "localhost/workshop:dev", None),
+        (HEX[:12], "localhost/shop:latest", None),
+        (HEX, f"sha256:{HEX}", None),
+    ],
+)
+def test_a_short_name_that_an_engine_resolves_otherwise_is_an_alias(typed, actual, alias):
+    assert alias_for(typed=typed, actual=actual) == alias
 
 
 @pytest.mark.parametrize(

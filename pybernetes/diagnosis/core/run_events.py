@@ -1,0 +1,31 @@
+"""Finds the node agent's Warning events about one run of a container."""
+
+from datetime import datetime, timedelta
+from typing import Final
+
+from pybernetes.api.core_v1 import Pod
+
+from .inquiry import Inquiry, clamp_time, first_seen, last_seen, message_of
+
+AT_CREATION: Final = ("NotIsolated", "ImageArchitectureMismatch")
+"""The events that are recorded before the container starts."""
+CREATION_MAX: Final = timedelta(seconds=30)
+"""How long such an event may precede the start."""
+
+
+def message(
+    inquiry: Inquiry, pod: Pod, container: str, started: datetime | None, reason: str
+) -> str | None:
+    """Return the message of an event about the run that `started`.
+
+    Events outlive the fix of their cause, so older ones do not count. The exception is the current
+    crash loop, whose later events may be rate-limited.
+    """
+    since = clamp_time(started)
+    if reason in AT_CREATION:
+        since -= CREATION_MAX
+    since = min([since, *map(first_seen, inquiry.warnings(pod, "BackOff")[:1])])
+    for event in inquiry.warnings(pod, reason):
+        if event.involved_object.field_path.endswith(f"{{{container}}}"):
+            return message_of(event) if last_seen(event) >= since else None
+    return None

@@ -1,0 +1,305 @@
+"""Images of `pybernetes build` that belong to the user, and how `load` finds them."""
+
+import json
+import os
+import shutil
+import subprocess
+import uuid
+from pathlib import Path
+
+import pytest
+
+from pybernetes.cluster.spec import ClusterSpec, save
+from pybernetes.engine.images.built import CLUSTER_IMAGES_MAX, BuiltImages
+from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.engine.images.store import Store, StoredImage
+from tests.support.builds import images
+from tests.support.builds.projects import project_in
+from tests.support.image_layers import ARCHITECTURE, Entry, archive, layer
+from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, run
+from tests.support.requirements import require_runtime
+from tests.support.rootless_user import create
+
+pytestmark = pytest.mark.needs("busybox")
+
+SHOP = "docker.io/library/shop:dev"
+OWNED_FILES = (
+    "FROM BASE",
+    "RUN mkdir -m 2750 /data && chown app:ops /data && rm -r /srv/old",
+    "COPY --chown=app --chmod=640 message /data/",
+    "CMD stat -c '%n %u:%g %a' /data /data/message; ls /srv; cat /data/message",
+)
+SHOWN = "/data 1000:50 2750\n/data/message 1000:1001 640\nb.txt\n"
+
+
+@pytest.fixture
+def project(request):
+    with project_in(getattr(request, "param", "root")) as each:
+        yield each
+
+
+class Shell:
+    """Runs `pybernetes` as the current user, in an empty home, with a one-file context."""
+
+    def __init__(self, home):
+        self.home = home
+        self.env = os.environ | {
+            "PYBERNETES_DATA_DIR": f"{home}/data",
+            "PYBERNETES_IMAGE_STORE": f"{home}/store",
+            "KUBECONFIG": f"{home}/kubeconfig",
+        }
+        self.layers = LayerStore(home / "store" / str(os.geteuid()))
+        (home / "shop").mkdir()
+        (home / "shop/Dockerfile").write_text("FROM scratch\nCOPY message /\n")
+
+    def attempt(self, *arguments):
+        return attempt("env", f"--chdir={self.home}", PYBERNETES, *arguments, env=self.env)
+
+    def run(self, *arguments):
+        result = self.attempt(*arguments)
+        assert result.returncode == 0, result.stderr
+        return result
+
+    def build(self, message, *flags, name="shop:dev"):
+        (self.home / "shop/message").write_text(message)
+        return self.run("build", "-t", name, *flags, "shop")
+
+    def cluster(self, name, **settings):
+        """Save a cluster that is down, and return the flag that selects it."""
+        save(ClusterSpec(self.home / name, **{"runtime": "process", **settings}))
+        return f"--data-dir={self.home / name}"
+
+    def message_in(self, cluster, name=SHOP):
+        store = Store(ClusterSpec(self.home / cluster).image_store)
+        return (store.layer(store.find(name).layers[0]) / "message").read_text()
+
+    def listed(self, *flags):
+        return [line.split()[0] for line in self.run("images", *flags).stdout.splitlines()]
+
+
+@pytest.fixture
+def shell(tmp_path):
+    return Shell(tmp_path)
+
+
+@pytest.mark.quick
+def test_an_image_is_built_before_its_cluster_exists(shell):
+    shell.build("one")
+    shell.layers.sweep(keep_bytes=0)  # as a node does under disk pressure
+    assert shell.listed() == ["NAME", SHOP]
+    cluster = shell.cluster("later")
+    assert shell.listed(cluster) == ["NAME"]
+    assert shell.run("load", cluster, "shop:dev").stdout == f"Loaded {SHOP}\n"
+
+    shell.run("images", "prune")
+    assert shell.listed() == ["NAME"]
+    assert shell.message_in("later") == "one"
+    assert "is neither a file nor an image" in shell.attempt("load", cluster, "shop:dev").stderr
+
+
+@pytest.mark.needs("kubectl")
+@pytest.mark.parametrize("store", ["shared", "private"])
+@pytest.mark.parametrize(
+    ("project", "is_full"),
+    [("root", True), ("rootless", True), ("rootless", False), ("traced", True)],
+    indirect=["project"],
+)
+def test_a_pod_sees_the_owners_of_a_loaded_image_and_of_one_that_is_built_on_it(
+    project, is_full, store, request
+):
+    project.write(*OWNED_FILES)
+    (project.context / "message").write_text("one\n")
+    project.run("build", "-t", "shop:dev", project.context)
+
+    data_dir = project.user.home / "data"
+    if request.node.callspec.params["project"] != "root":
+        create(data_dir, project.user.networks)
+    up = ("up", "--runtime=process", f"--owner={os.getpid()}", *["--full"] * is_full)
+    setting = "PYBERNETES_IMAGE_STORE=" + ("private" if store == "private" else "")
+    for command in (up, ("images",)):  # the first to use images chooses the store
+        run(*project.prefix, setting, PYBERNETES, *command)
+    assert (data_dir / "images/shared").exists() == (store == "shared")
+    project.write("FROM shop:dev", "RUN echo two >>/data/message")
+    project.run("build", "-t", "next:dev", project.context)
+    project.run("load", "shop:dev")
+    project.run("images", "prune")
+
+    cluster = LocalCluster(data_dir)
+    for name, message in (("shop", "one\n"), ("next", "one\ntwo\n")):
+        cluster.kubectl("run", name, f"--image={name}:dev", "--restart=Never")
+        succeeded = "--for=jsonpath={.status.phase}=Succeeded"
+        cluster.kubectl("wait", f"pod/{name}", succeeded, "--timeout=90s")
+        shown = SHOWN if is_full else "b.txt\n"  # without --full, a pod has only one user
+        assert cluster.kubectl("logs", name).endswith(shown + message)
+    project.write("FROM next:dev")
+    project.build()
+    assert project.image["/data/message"].startswith("1000:1001 640")
+
+
+@pytest.mark.parametrize("project", ["root", "rootless", "traced"], indirect=True)
+def test_a_later_from_finds_the_image_until_prune_frees_every_layer(project):
+    project.write("FROM BASE", "RUN echo one >/log && chown app /log")
+    project.run("build", "-t", "shop:dev", project.context)
+    project.write("FROM shop:dev", "RUN echo two >>/log")
+    project.build()
+    assert project.image["/log"] == r"1000:0 644 new b'one\ntwo\n'"
+
+    project.run("images", "prune")
+    assert project.store.names() == set()
+
+
+def test_the_last_build_of_a_name_is_loaded_whichever_cluster_it_was_for(shell):
+    first = shell.cluster("first")
+    second = shell.cluster("second")
+    for message, flags in (("own", ()), ("for first", (first,)), ("own again", ())):
+        shell.build(message, *flags)
+        for name, cluster in (("first", first), ("second", second)):
+            shell.run("load", cluster, "shop:dev")
+            assert shell.message_in(name) == message
+    shell.run("load", second, "shop:dev", "--as=other")
+    assert shell.message_in("second", "docker.io/library/other:latest") == "own again"
+
+
+def test_a_build_for_a_cluster_changes_no_other_build_and_keeps_no_layer(shell):
+    name = "localhost:1/shop:dev"
+    first = shell.cluster("first")
+    shell.build("one", first, name=name)
+    assert shell.listed() == ["NAME"]
+    (shell.home / "shop/Dockerfile").write_text(f"FROM {name}\n")
+    assert f"pulling {name}" in shell.attempt("build", "-t", "next", "shop").stderr
+
+    shell.run("down", "--purge", first)
+    shell.layers.sweep(keep_bytes=0)
+    assert shell.layers.names() == set()
+
+
+def test_a_cluster_with_a_private_store_loads_what_was_built_for_it(shell):
+    shell.env["PYBERNETES_IMAGE_STORE"] = "private"
+    (shell.home / "shop/message").write_text("")
+    refused = shell.attempt("build", "-t", "shop:dev", "shop")
+    assert "set PYBERNETES_IMAGE_STORE to a directory" in refused.stderr
+    cluster = shell.cluster("private")
+    shell.build("one", cluster)
+    assert shell.run("load", cluster, "shop:dev").stdout == f"Loaded {SHOP}\n"
+
+
+def test_the_directory_of_the_context_is_not_taken_for_the_image(shell):
+    shell.build("one", name="shop")
+    shell.run("load", shell.cluster("cluster"), "shop")
+    assert shell.message_in("cluster", "docker.io/library/shop:latest") == "one"
+
+
+def test_images_and_remove_cover_the_default_cluster_and_the_user(shell):
+    shell.build("own")
+    shell.cluster("data")
+    shell.build("of the cluster")
+    assert shell.listed() == ["NAME", SHOP, "NAME", SHOP]
+    shell.run("images", "remove", "shop:dev")
+    assert shell.listed() == ["NAME", "NAME", SHOP]
+    shell.run("images", "remove", "shop:dev")
+    assert shell.listed() == ["NAME"]
+
+
+def test_a_damaged_image_is_neither_loaded_nor_replaced_by_a_pull(shell):
+    shell.build("one")
+    (message,) = shell.home.glob("store/*/layers/*/message")
+    message.unlink()
+    refused = shell.attempt("load", shell.cluster("cluster"), "shop:dev")
+    assert (refused.returncode, "build it again" in refused.stderr) == (1, True), refused.stderr
+    (shell.home / "shop/Dockerfile").write_text("FROM shop:dev\n")
+    refused = shell.attempt("build", "-t", "next", "shop")
+    assert (refused.returncode, "build it again" in refused.stderr) == (1, True), refused.stderr
+
+
+def test_only_the_newest_images_of_clusters_are_remembered(tmp_path):
+    built = BuiltImages(LayerStore(tmp_path))
+    for number in range(CLUSTER_IMAGES_MAX + 1):
+        image = StoredImage(id=f"sha256:{number:064}", layers=(), size_bytes=0, document={})
+        built.add_for_cluster(image, [f"shop:{number}"])
+    assert len(list(built.of_clusters.images())) == CLUSTER_IMAGES_MAX
+    assert built.find("shop:0") is None
+
+
+@pytest.mark.docker
+def test_the_newer_of_dockers_image_and_ours_is_loaded(shell):
+    name = f"docker.io/pybernetes-test/{uuid.uuid4().hex}:dev"
+    cluster = shell.cluster("cluster")
+
+    def load():
+        note = shell.run("load", cluster, name).stderr
+        origin = note.removeprefix(f"Taking {name} from ").split(" (")[0]
+        return origin, shell.message_in("cluster", name)
+
+    # Its archive has no time of creation, like a reproducible build. Only the tag is new.
+    docker_image = archive(f"{name}-old", layer(Entry("message", b"Docker's")))
+    subprocess.run(["docker", "load"], input=docker_image, check=True, capture_output=True)
+    try:
+        shell.build("ours", name=name)
+        run("docker", "tag", f"{name}-old", name)
+        assert load() == ("Docker", "Docker's")
+        assert "cached" in shell.build("ours", name=name).stderr
+        assert load() == ("`pybernetes build`", "ours")
+    finally:
+        run("docker", "image", "rm", "--force", name, f"{name}-old")
+
+
+@pytest.mark.parametrize("runtime", [pytest.param("docker", marks=pytest.mark.docker), "cri"])
+def test_docker_and_containerd_get_an_image_of_the_user(runtime, shell, request):
+    require_runtime(runtime)
+    socket = request.getfixturevalue("containerd") if runtime == "cri" else ""
+    cluster = shell.cluster("cluster", runtime=runtime, cri_socket=socket)
+    name = f"pybernetes-test/{uuid.uuid4().hex}:dev"
+    shell.build("one", name=name)
+    try:
+        assert shell.run("load", cluster, name).stdout.endswith(f"{name}\n")
+        shell.run("images", "prune")
+        (shell.home / "shop/Dockerfile").write_text(f"FROM {name}\n")
+        shell.run("build", cluster, "--output=out.tar", "shop")
+        assert images.read(shell.home / "out.tar")["/message"].endswith("b'one'")
+    finally:
+        if runtime == "docker":
+            run("docker", "image", "rm", "--force", name)
+
+
+PODMAN = """#!/bin/sh
+case "$2" in
+    inspect) [ "$4" = shop:dev ] ;;
+    save) cp "$(dirname "$0")/podman.tar" "$4" ;;
+esac
+"""
+
+
+@pytest.mark.parametrize("runtime", ["process", "cri"])
+def test_podmans_image_also_gets_the_name_that_the_user_typed(runtime, shell, request):
+    require_runtime(runtime)
+    socket = request.getfixturevalue("containerd") if runtime == "cri" else ""
+    cluster = shell.cluster("cluster", runtime=runtime, cri_socket=socket)
+    (shell.home / "podman").write_text(PODMAN)
+    (shell.home / "podman").chmod(0o755)
+    (shell.home / "podman.tar").write_bytes(
+        archive("localhost/shop:dev", layer(Entry("message", b"Podman's")))
+    )
+    shell.env["PATH"] = f"{shell.home}:{shell.env['PATH']}"
+    loaded = shell.run("load", cluster, "shop:dev").stdout
+    assert loaded == f"Loaded localhost/shop:dev\nLoaded {SHOP}\n"
+    (shell.home / "shop/Dockerfile").write_text("FROM shop:dev\n")
+    shell.run("build", cluster, "--output=out.tar", "shop")
+    assert images.read(shell.home / "out.tar")["/message"].endswith('''b"Podman's"''')
+
+
+@pytest.mark.needs("kubectl")
+def test_load_the_event_and_why_name_the_architecture_of_a_foreign_image(project):
+    program = bytearray(Path(shutil.which("busybox")).read_bytes())
+    program[18:20] = (22).to_bytes(2, "little")  # the ELF header's machine: s390
+    files = layer(Entry("program", bytes(program), mode=0o755))
+    project.archive.write_bytes(archive("shop:dev", files, architecture="s390x", Cmd=["/program"]))
+    mismatch = f"is for s390x, but this machine is {ARCHITECTURE}"
+    project.run("up", "--runtime=process", "--full", f"--owner={os.getpid()}")
+    assert f"Warning: {SHOP} {mismatch}" in project.run("load", project.archive)
+
+    cluster = LocalCluster(project.user.home / "data")
+    cluster.kubectl("run", "shop", "--image=shop:dev")
+    looping = "--for=jsonpath={.status.containerStatuses[0].restartCount}=2"
+    cluster.kubectl("wait", "pod/shop", looping, "--timeout=90s")
+    (finding,) = json.loads(project.attempt("why", "pod/shop", "--json").stdout)["findings"]
+    assert finding["evidence"][0] == f'Container image "shop:dev" {mismatch}.'
