@@ -21,9 +21,9 @@ NODES ?= 2
 RUNTIME ?= auto
 # Empty: the default of `pybernetes up` for a new cluster, otherwise what the cluster had.
 TRANSPORT ?=
-NEW_CLUSTER_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms; print(platforms.NEW_CLUSTER_TRANSPORT)')
+USUAL_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms; print(platforms.USUAL_TRANSPORT)')
 # For a command that starts services by hand, which would otherwise use h2.
-WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(NEW_CLUSTER_TRANSPORT))
+WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(USUAL_TRANSPORT))
 # Empty: host for a new cluster, otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
 SEEDS ?= 1-10

@@ -7,8 +7,8 @@ from pybernetes.linux import IS_LINUX
 
 from .spec import HOST, ClusterError, ClusterSpec
 
-NEW_CLUSTER_TRANSPORT = "grpcio" if IS_LINUX else "h2"
-"""The usual transport of a new cluster; see `default_transport`."""
+USUAL_TRANSPORT = "grpcio" if IS_LINUX else "h2"
+"""The default transport of a cluster without simulated nodes."""
 
 
 def default_transport(spec: ClusterSpec) -> str:
@@ -16,7 +16,7 @@ def default_transport(spec: ClusterSpec) -> str:
 
     Simulated nodes are for thousands of nodes and pods, which take several times as long on grpcio.
     """
-    return "h2" if spec.has_simulated else NEW_CLUSTER_TRANSPORT
+    return "h2" if spec.has_simulated else USUAL_TRANSPORT
 
 
 def require_linux(what: str, alternative: str = "") -> None:

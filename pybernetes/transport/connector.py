@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 import grpc
 
 from .http2_client import ClientConnection
-from .limits import CLIENT_LIMITS, Limits
+from .limits import CERTIFICATE_CHECK_S, CLIENT_LIMITS, Limits
 from .targets import STAGGER_S, Targets
 from .tcp import end_when_unacknowledged
 
@@ -21,9 +21,6 @@ BACKOFF_MAX_S: Final = 1.0
 
 CLOSE_TIMEOUT_S: Final = 1.0
 """Time to flush the last bytes to a peer that may not be reading."""
-
-CERTIFICATE_CHECK_S: Final = 1.0
-"""Interval of checks for a renewed client certificate, while calls are made."""
 
 State = grpc.ChannelConnectivity
 

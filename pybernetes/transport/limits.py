@@ -79,3 +79,6 @@ An unresponsive server is dropped after 1.5 s if another responds. `unacknowledg
 send buffer, behind which no ping is sent; it also closes the connection to a live server that reads
 nothing, so it must outlast a busy server's pauses.
 """
+
+CERTIFICATE_CHECK_S = 1.0
+"""Interval of checks for a renewed client certificate, while calls are made."""

@@ -43,6 +43,8 @@ _OUTAGES = (errors.Unavailable, errors.Timeout)
 """Errors that indicate an API server outage, as opposed to a rejected request."""
 RACES_TOLERATED = 3
 """Conflicts are routine; only more consecutive ones than this are reported as an error."""
+RETRIES_BEFORE_BOOKMARK = 3
+"""How often a key waits for a late cache's own events before it requests a bookmark."""
 ERROR_CHARACTERS_MAX = 1_024
 
 
@@ -107,6 +109,7 @@ class Controller(Generic[K, S]):
         self._needs = tuple(needs)
         self._caches = caches
         self._clock = clock
+        self._request_progress = request_progress
         self._writes: Writes[K] = Writes()
         self._uncertain_writes: UncertainWrites[K] = UncertainWrites(request_progress, clock)
         self._log = get_logger(name)
@@ -119,6 +122,15 @@ class Controller(Generic[K, S]):
             keeps_failing = self.queue.retries(key) > RACES_TOLERATED
             is_blocked = keeps_failing and not isinstance(failure, _RACES)
             yield Blocked(text) if is_blocked and self.queue.is_delayed(key) else text
+
+    async def request_bookmark_if_overdue(self, key: K) -> None:
+        """Advance the caches for a key that keeps finding them too old.
+
+        The awaited event may never come, a broken watch loses a requested bookmark, and the next
+        periodic one takes a minute.
+        """
+        if self.queue.retries(key) >= RETRIES_BEFORE_BOOKMARK:
+            await self._request_progress()
 
     async def run(self, workers: int) -> None:
         """Wait for the caches to sync, enqueue all keys, and run the workers until cancelled."""

@@ -63,7 +63,7 @@ def dial(
 
 
 def renew(channel: grpc.aio.Channel) -> None:
-    """Make later calls use a new connection; with grpc.aio this takes up to a second."""
+    """Make later calls use the current certificate. A grpcio channel checks that at each call."""
     if (connector := getattr(channel, "connector", None)) is not None:
         connector.renew()
 

@@ -98,13 +98,13 @@ class Watches:
         """Like `_start_point`, for a watch without a resourceVersion.
 
         If the cache is late, a plain watch starts from its state, as in Kubernetes without
-        WatchList. One that is told where its initial events end fails: they must be current.
+        WatchList. A watch that gets the initial-events-end bookmark fails instead, because that
+        bookmark promises a current state.
         """
-        revision = await self._caches.barrier.revision()
         if options.send_initial_events is False:
-            return max(revision, self._caches.revision), False
+            return max(await self._caches.barrier.revision(), self._caches.revision), False
         if options.send_initial_events or options.bookmarks:
-            await self._caches.reached(revision, CONSISTENT_READ_TIMEOUT_S)
-        else:
-            await self._caches.wait_for(revision, CONSISTENT_READ_TIMEOUT_S)
+            return await self._caches.fresh(), True
+        revision = await self._caches.barrier.revision()
+        await self._caches.wait_for(revision, CONSISTENT_READ_TIMEOUT_S)
         return self._caches.revision, True

@@ -415,7 +415,7 @@ class Caches:
     def _advance(self, revision: int) -> None:
         if revision > self.revision:
             self.revision = self._clock.revision = revision
-            self.lag.cached(revision, now_s=asyncio.get_running_loop().time())
+            self.lag.record_advance(revision, now_s=asyncio.get_running_loop().time())
         if self.revision >= self.newest:  # older states may use a key that has been retired
             self.unreadable.report()
         self._advanced.set()

@@ -162,7 +162,7 @@ class Transactor:
                 self._leases.forget()
                 continue
             if revision := _committed_revision(state, transaction, reply):
-                self._caches.lag.acknowledged(revision, now_s=now())
+                self._caches.lag.record_write(revision, now_s=now())
                 if charge is not None:
                     charge.stored(revision)
                 await self._worker.committed(resource.group, revision)

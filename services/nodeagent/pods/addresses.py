@@ -38,7 +38,9 @@ class AddressPool:
             return next_free(self._cidr, used, self._last)
 
     def avoid(self, published: Iterable[str]) -> None:
-        """Skip these addresses until all others have been used once. Restored ones are left out.
+        """Skip these addresses until all others have been used once.
+
+        An address that a pod has kept across the restart is not skipped after its release.
 
         After a reboot, EndpointSlices list the pods' old addresses as ready for a while. Another
         pod with such an address would get their traffic.

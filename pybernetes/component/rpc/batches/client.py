@@ -18,19 +18,18 @@ import grpc
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup, until_tick_s
+from pybernetes.transport.limits import CERTIFICATE_CHECK_S
 from pybernetes.transport.status import CODES
 
 from ...tls import TlsFiles, key_pair
+from ..channel import renew
 from .outbox import Outbox
 
 REQUEST_BYTES_MAX = 16 << 10
 """A larger request is a plain call. It would gain little, and delay the small ones behind it."""
 
-CERTIFICATE_CHECK_S = 1.0
-"""How often an open stream checks for a renewed client certificate."""
-
 REOPEN_S = 1.0
-"""The pause after a stream has ended. A channel notices a new certificate within this time."""
+"""The pause after a stream has ended."""
 
 UNSUPPORTED_S = 600.0
 """The pause if the server lacks the service; it may be upgraded."""
@@ -77,15 +76,18 @@ class Batcher:
 
     async def _run_until_renewal(self, stream: "_Stream") -> None:
         """Run a stream until it ends, or until the client certificate is replaced."""
-        certificate = self._certificate()
+        credentials = self._credentials()
         async with TaskGroup() as tasks:
             running = tasks.create_task(stream.run(self._channel))
-            while not running.done() and self._certificate() == certificate:
+            while not running.done() and self._credentials() == credentials:
                 await asyncio.wait([running], timeout=until_tick_s(CERTIFICATE_CHECK_S))
             await stream.drain()
             running.cancel()
+        if self._credentials() != credentials:
+            renew(self._channel)  # or the next stream could open on the old connection
 
-    def _certificate(self) -> tuple[bytes, bytes] | None:
+    def _credentials(self) -> tuple[bytes, bytes] | None:
+        """Return the client's current certificate and key."""
         return None if self._key_pair is None else self._key_pair.newest()
 
 

@@ -6,7 +6,10 @@ after LAG_S, new writes wait until it has arrived.
 """
 
 LAG_S = 0.25
-"""How long the timed write may be missing from the cache. The real lag can be twice this."""
+"""How long the timed write may be missing from the cache.
+
+The cache then lacks at most the writes of twice this time. A slow one takes longer to apply them.
+"""
 
 STALLED_S = 3.0
 """A late cache that does not advance for this long has lost its watch, and writers stop waiting."""
@@ -21,12 +24,12 @@ class Lag:
         self._cached_revision = 0
         self._advanced_s = 0.0
 
-    def cached(self, revision: int, *, now_s: float) -> None:
+    def record_advance(self, revision: int, *, now_s: float) -> None:
         """Record that the cache has advanced to a revision."""
         self._cached_revision = revision
         self._advanced_s = now_s
 
-    def acknowledged(self, revision: int, *, now_s: float) -> None:
+    def record_write(self, revision: int, *, now_s: float) -> None:
         """Record a write that the store has committed."""
         if self._is_timed_write_cached:
             self._timed_revision = revision

@@ -18,8 +18,6 @@ from ..parts import ControllerContext, Loop
 
 BATCH_PERIOD_S = 0.05
 """Events of a parallel Job's pods are batched for this long into one reconcile."""
-RETRIES_BEFORE_PROGRESS_REQUEST = 3
-"""A broken watch loses the requested bookmark, and the next periodic one takes a minute."""
 
 
 class JobController:
@@ -59,8 +57,7 @@ class JobController:
         if self._start_revision is None:
             self._start_revision = int(await self._context.client.request_progress())
         if min(self._jobs.revision, self._caches.pods.revision) < self._start_revision:
-            if self._controller.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
-                await self._context.client.request_progress()
+            await self._controller.request_bookmark_if_overdue(key)
             raise errors.Conflict("the caches have not caught up since the leader election")
         owner = self._jobs.get(*key)
         if owner is None:

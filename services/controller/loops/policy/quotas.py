@@ -16,11 +16,6 @@ from ...core.policy import resourcequota
 from ..parts import ControllerContext, Loop
 from .usages import Usages
 
-RETRIES_BEFORE_PROGRESS_REQUEST = 3
-"""Retries while waiting for a new object's watch event, which may never come; then a bookmark is
-requested.
-"""
-
 
 def resource_quotas(context: ControllerContext, _: Config) -> Loop:
     """Recompute the usage of each ResourceQuota."""
@@ -63,8 +58,7 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
             if cache.revision < charges.last(obj, resource)
         ]
         if stale:
-            if controller.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
-                await context.client.request_progress()
+            await controller.request_bookmark_if_overdue(key)
             raise errors.Conflict(
                 f"caches are older than the last quota update: {', '.join(stale)}"
             )

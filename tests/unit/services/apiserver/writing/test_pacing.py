@@ -37,7 +37,7 @@ def test_writes_wait_for_a_late_cache_until_it_counts_as_stalled(kind, expected_
     async def main(rng):
         now_s = asyncio.get_running_loop().time
         caches = caches_without_a_store()
-        caches.lag.acknowledged(1, now_s=now_s())
+        caches.lag.record_write(1, now_s=now_s())
         await asyncio.sleep(1)
         started_s = now_s()
         pacing = Pacing(caches)

@@ -24,14 +24,14 @@ def simulate(rng, *, writes_max, cached_per_tick, outage_s=0):
         now_s = tick * TICK_S
         if now_s >= outage_s and cached < len(written_at_s):
             cached = min(len(written_at_s), cached + cached_per_tick)
-            lag.cached(cached, now_s=now_s)
+            lag.record_advance(cached, now_s=now_s)
         ages_s.append(now_s - written_at_s[cached] if cached < len(written_at_s) else 0)
         if lag.awaited_revision(now_s=now_s):
             paused_ticks += 1
             continue
         for _ in range(rng.randint(0, writes_max)):
             written_at_s.append(now_s)
-            lag.acknowledged(len(written_at_s), now_s=now_s)
+            lag.record_write(len(written_at_s), now_s=now_s)
     return ages_s, paused_ticks
 
 
@@ -55,9 +55,9 @@ def test_no_writer_waits_for_a_cache_that_keeps_up():
 
 def test_writers_give_up_on_a_cache_only_while_it_does_not_advance():
     lag = Lag()
-    lag.acknowledged(5, now_s=100)
-    lag.acknowledged(6, now_s=100)
+    lag.record_write(5, now_s=100)
+    lag.record_write(6, now_s=100)
     assert lag.awaited_revision(now_s=101) == 5
     assert lag.awaited_revision(now_s=100 + STALLED_S) is None
-    lag.cached(4, now_s=200)
+    lag.record_advance(4, now_s=200)
     assert lag.awaited_revision(now_s=200) == 5
