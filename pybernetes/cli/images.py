@@ -24,8 +24,8 @@ def add_command(commands: Commands) -> None:
     remove = steps.add_for_cluster("remove", _remove, help, is_nested=True)
     remove.add_argument("images", nargs="+", metavar="NAME|ID", help="an ID stands for all names")
     help = (
-        "Free the build cache, the layers of no cluster, and the images that you have built without"
-        " a cluster. This needs no cluster."
+        "Free the build cache, and the layers of no cluster. Unless a flag selects a cluster, also"
+        " remove the images that you have built without one."
     )
     prune = steps.add_for_cluster("prune", _prune, help, is_nested=True)
     help = "first remove the cluster's images that no running container uses, even loaded ones"
@@ -85,9 +85,13 @@ def _remove(arguments: argparse.Namespace) -> int:
 
 
 def _prune(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.stored_images import prune_images
+    from pybernetes.operations.stored_images import prune_images, remove_user_images
 
-    print(f"Freed {_size(prune_images(selected_or_none(arguments), with_names=arguments.all))}")
+    spec = selected_or_none(arguments)
+    if not has_selection(arguments):
+        for name in remove_user_images():
+            print(f"Removed {name}")
+    print(f"Freed {_size(prune_images(spec, with_names=arguments.all))}")
     return 0
 
 

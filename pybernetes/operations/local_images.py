@@ -130,7 +130,9 @@ def saved(image: BuiltImage | EngineImage) -> Iterator[Path]:
 def describe_missing(source: str) -> str:
     """Return the error for a source that is no file, and that `choose` has not found."""
     places = [BUILDER, *(engine.title() for engine in ENGINES if shutil.which(engine))]
-    return f"{source} is neither a file nor an image from {' or '.join(places)}"
+    return (
+        f"{source} is neither a file nor an image of this machine (looked in: {', '.join(places)})"
+    )
 
 
 def qualified(name: str) -> str:

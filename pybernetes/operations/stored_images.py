@@ -80,11 +80,24 @@ def remove_images(stores: Stores, references: Sequence[str]) -> Iterator[str]:
         yield f"Removed {names[0] if names else entry.image.id[7:19]}{note}"
 
 
+def remove_user_images() -> list[str]:
+    """Remove the images that the user has built without a cluster; return their names.
+
+    `prune_images` frees their layers, and the clusters that have loaded one keep it.
+    """
+    built = BuiltImages.in_shared_store()
+    if built is None:
+        return []
+    built.of_user.forget_incomplete()
+    names = [name for entry in built.of_user.images() for name in entry.names]
+    built.of_user.untag(names)
+    return sorted(names)
+
+
 def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
     """Remove a cluster's unused nameless images, the layers of no cluster, and the build cache.
 
-    Return the freed bytes. `with_names` also removes its unused images that have a name. The user's
-    own images belong to no cluster, and are always removed.
+    Return the freed bytes. `with_names` also removes its unused images that have a name.
     """
     has_store = spec and any((spec.image_store / each).exists() for each in ("names", BUILDS))
     store = Store(spec.image_store) if spec and has_store else None
@@ -102,7 +115,7 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
         for entry in list(store.images()) if with_names else ():
             store.remove(entry.image.id)
     if built := BuiltImages.in_shared_store():
-        built.remove_all_of_user()
+        built.of_user.remove_nameless()
     mounts = 0
     for each in stores.values():
         each.sweep(keep_bytes=0)

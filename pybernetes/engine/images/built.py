@@ -65,13 +65,6 @@ class BuiltImages:
             self.of_clusters.untag(entry.names)
         _add(self.of_clusters, image, names)
 
-    def remove_all_of_user(self) -> None:
-        """Remove the user's images. The clusters that have loaded one keep it."""
-        self.of_user.forget_incomplete()
-        for entry in list(self.of_user.images()):
-            self.of_user.untag(entry.names)
-        self.of_user.remove_nameless()
-
     def find(self, name: str) -> BuiltImage | None:
         """Return the last build of a fully qualified name. Raises ImageError."""
         for store in (self.of_clusters, self.of_user):

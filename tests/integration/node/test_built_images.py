@@ -2,6 +2,7 @@
 
 import json
 import os
+import random
 import shutil
 import subprocess
 import uuid
@@ -91,7 +92,8 @@ def test_an_image_is_built_before_its_cluster_exists(shell):
     assert shell.listed(cluster) == ["NAME"]
     assert shell.run("load", cluster, "shop:dev").stdout == f"Loaded {SHOP}\n"
 
-    shell.run("images", "prune")
+    shell.run("images", "prune", cluster)
+    assert shell.run("images", "prune").stdout.startswith(f"Removed {SHOP}\nFreed ")
     assert shell.listed() == ["NAME"]
     assert shell.message_in("later") == "one"
     assert "is neither a file nor an image" in shell.attempt("load", cluster, "shop:dev").stderr
@@ -148,16 +150,48 @@ def test_a_later_from_finds_the_image_until_prune_frees_every_layer(project):
     assert project.store.names() == set()
 
 
-def test_the_last_build_of_a_name_is_loaded_whichever_cluster_it_was_for(shell):
-    first = shell.cluster("first")
-    second = shell.cluster("second")
-    for message, flags in (("own", ()), ("for first", (first,)), ("own again", ())):
-        shell.build(message, *flags)
-        for name, cluster in (("first", first), ("second", second)):
-            shell.run("load", cluster, "shop:dev")
-            assert shell.message_in(name) == message
-    shell.run("load", second, "shop:dev", "--as=other")
-    assert shell.message_in("second", "docker.io/library/other:latest") == "own again"
+@pytest.mark.parametrize("seed", range(3))
+def test_load_delivers_the_last_build_of_a_name_and_no_cluster_loses_an_image(shell, seed):
+    rng = random.Random(seed)
+    flags = {cluster: shell.cluster(cluster) for cluster in ("first", "second")}
+    names = [f"docker.io/library/{name}:dev" for name in ("shop", "cart")]
+    last_built = {}
+    may_be_gone = set()
+    in_clusters = {}
+    for step in range(40):
+        name = rng.choice(names)
+        cluster = rng.choice(list(flags))
+        match rng.choice(["build", "build for", "load", "load", "prune", "purge", "reboot"]):
+            case "build" | "build for" as action:
+                # Some messages recur, so that a build comes from the cache.
+                message = last_built[name] = f"message {rng.randrange(4)}"
+                may_be_gone.discard(name)
+                shell.build(message, *[flags[cluster]] * (action == "build for"), name=name)
+                if action == "build for":
+                    in_clusters[cluster, name] = message
+            case "load":
+                result = shell.attempt("load", flags[cluster], name)
+                if result.returncode == 0:
+                    in_clusters[cluster, name] = last_built[name]
+                else:
+                    assert name not in last_built or name in may_be_gone, (step, result.stderr)
+                    assert "is neither a file nor an image" in result.stderr
+            case "prune":
+                shell.run("images", "prune")
+                may_be_gone = set(names)
+            case "purge":
+                shell.run("down", "--purge", flags[cluster])
+                shell.cluster(cluster)
+                in_clusters = {key: text for key, text in in_clusters.items() if key[0] != cluster}
+            case "reboot" if shell.layers.path.exists():
+                (shell.layers.path / "boot").write_text("an earlier boot")
+        assert {key: shell.message_in(*key) for key in in_clusters} == in_clusters, step
+
+
+def test_as_names_a_built_image(shell):
+    shell.build("one")
+    shell.run("load", shell.cluster("cluster"), "shop:dev", "--as=other")
+    assert shell.message_in("cluster", "docker.io/library/other:latest") == "one"
 
 
 def test_a_build_for_a_cluster_changes_no_other_build_and_keeps_no_layer(shell):
