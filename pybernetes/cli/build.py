@@ -135,13 +135,15 @@ def _names(arguments: argparse.Namespace) -> list[str]:
 @contextmanager
 def _output(*, is_quiet: bool) -> Iterator[Callable[[str], None]]:
     """Yield what takes a build's output. A quiet build shows the end of it after a failure."""
+    from pybernetes.engine.builder.core.errors import BuildError
+
     if not is_quiet:
         yield _report
         return
     lines: deque[str] = deque(maxlen=QUIET_LINES_MAX)
     try:
         yield lines.append
-    except Exception:
+    except (BuildError, ClusterError, OSError):
         for line in lines:
             _report(line)
         raise
