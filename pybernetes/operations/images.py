@@ -27,6 +27,7 @@ from pybernetes.services.nodeagent.runtime.detect import (
 )
 
 from . import local_images
+from .docker_loads import record_loaded
 from .local_images import EngineImage, find_in_engine, run_tool
 
 
@@ -58,6 +59,8 @@ def load_image(
             raise ClusterError(f'image: "{source}" not present locally')
     except ImageError as error:
         raise ClusterError(f"{source}: {error}") from error
+    if runtime == "docker":
+        record_loaded(spec, names)
     for loaded_name in names:
         _warn_of_architecture(spec, runtime, loaded_name, report)
     return names

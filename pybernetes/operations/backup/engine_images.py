@@ -18,6 +18,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.core.references import parse
 from pybernetes.machinery.resource import Json
 
+from ..docker_loads import record_loaded
 from ..images import ctr_images
 from . import outside, parts
 
@@ -100,6 +101,8 @@ def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
         if saved.keys() - present.keys():
             images.load_image(spec, file.name, "")
     differing = [name for name in saved.keys() & present.keys() if present[name] not in saved[name]]
+    if runtime == "docker":  # the copy must not pull what the original had loaded
+        record_loaded(spec, sorted(saved.keys() & present.keys()))
     return outside.listing(DIFFERENT, sorted(differing))
 
 

@@ -237,7 +237,7 @@ async def test_image_volume_is_unpacked_if_docker_exposes_no_layers(
     )
     name = registry.add("team/files:1", built_image)
     async with connect() as docker:
-        images = DockerImages(docker)
+        images = DockerImages(docker, tmp_path)
         pulled = await images.pull_image(ContainerConfig(name="files", attempt=0, image=name))
         unpacked = await images.unpack(pulled.id, tmp_path / "copies")
         await images.remove(pulled.id)

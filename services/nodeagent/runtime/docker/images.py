@@ -4,6 +4,7 @@ import base64
 import platform
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,13 +13,14 @@ import orjson
 
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
+from pybernetes.engine.core.references import parse
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.uninterrupted import in_thread
 
 from ...core.pods.observed import Image
 from ..protocol import ContainerConfig, StartError
 from ..pulling import reference_of
-from . import pause
+from . import loaded, pause
 from .engine import BAD_REQUEST, CONFLICT, NOT_FOUND, Docker, DockerError
 
 PULL_TIMEOUT = aiohttp.ClientTimeout(total=None, sock_read=300.0)
@@ -34,8 +36,9 @@ class DockerImages:
 
     checks_access = False
 
-    def __init__(self, docker: Docker) -> None:
+    def __init__(self, docker: Docker, image_store: Path) -> None:
         self._docker = docker
+        self._image_store = image_store
         self._pullable: dict[str, str] = {}
         """Cached `imageID` values for container statuses, by the immutable image ID."""
 
@@ -51,7 +54,20 @@ class DockerImages:
                 raise
 
     async def find_image(self, name: str) -> Image | None:
-        """Look up an image by name."""
+        """Look up an image by name. A loaded image has no repository digest, in any store."""
+        image = await self._inspect(name)
+        if image is None or not await in_thread(self._is_loaded, name, image.id):
+            return image
+        return replace(image, names=tuple(each for each in image.names if "@" not in each))
+
+    def _is_loaded(self, name: str, image_id: str) -> bool:
+        try:
+            reference = parse(name)
+        except ValueError:  # Docker also finds an image by its ID
+            return False
+        return loaded.is_recorded(self._image_store, reference, image_id)
+
+    async def _inspect(self, name: str) -> Image | None:
         try:
             return _image(await self._docker.images.inspect(name))
         except DockerError as error:
@@ -125,7 +141,7 @@ class DockerImages:
 
     async def ensure_pause(self) -> None:
         """Load the pause image unless it is present."""
-        if await self.find_image(pause.IMAGE):
+        if await self._inspect(pause.IMAGE):
             return
         query = self._docker._query(
             "images/load",
@@ -136,7 +152,7 @@ class DockerImages:
         )
         async with query as response, response:
             body = await response.text()
-        if not await self.find_image(pause.IMAGE):  # the HTTP status is sent before the load starts
+        if not await self._inspect(pause.IMAGE):  # the HTTP status is sent before the load starts
             raise OSError(f"Docker cannot load {pause.IMAGE}: {body.strip()}")
 
     async def _pull(self, name: str, registry: str, login: Login | None) -> str:

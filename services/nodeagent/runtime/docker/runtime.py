@@ -92,7 +92,7 @@ class DockerRuntime(ContainerRuntime):
         self._settings = settings or Settings()
         self._clock = clock
         self._docker = connect()
-        self._images = DockerImages(self._docker)
+        self._images = DockerImages(self._docker, config.image_dir or config.data_dir / "images")
         self._pulls = Pulls(config.docker_login)
         self._files = SandboxFiles(config.data_dir / "docker")
         self._containers = DockerContainers(config, self._docker)
