@@ -70,6 +70,7 @@ from .trees import (
     node_labels,
     pairs,
     run_of,
+    ulimits,
 )
 
 RECONNECT_S = 0.5
@@ -110,7 +111,8 @@ class DockerRuntime(ContainerRuntime):
         version, engine = await require_engine(self._docker, START_TIMEOUT_S)
         self._docker.api_version = api_version(version)
         self.version = str(engine["ServerVersion"])
-        has_userns = any(each.startswith("name=userns") for each in engine["SecurityOptions"] or ())
+        security_features = {each.partition(",")[0] for each in engine["SecurityOptions"] or ()}
+        has_userns = "name=userns" in security_features
         names = ("", *sorted(engine["Runtimes"]))
         major = int(self.version.partition(".")[0])
         has_recursive_read_only = major >= RECURSIVE_READ_ONLY_SINCE
@@ -119,6 +121,7 @@ class DockerRuntime(ContainerRuntime):
             engine["CgroupDriver"] == "cgroupfs"
         )
         self._sandboxes.has_userns = has_userns
+        self._sandboxes.has_selinux = "name=selinux" in security_features
         directory = Path(engine["DockerRootDir"])
         # the engine may be on another host
         self.folder = directory if await in_thread(directory.is_dir) else None
@@ -204,7 +207,16 @@ class DockerRuntime(ContainerRuntime):
         name = f"{self._config.node_name}-{uid}-{config.name}-{config.attempt}"
         try:
             mounts = self._files.mounts(uid, config)
-            tree = container_tree(self._config, pod, config, mounts, image.user, seccomp)
+            tree = container_tree(
+                self._config,
+                pod,
+                config,
+                mounts,
+                image.user,
+                seccomp,
+                has_selinux=self._sandboxes.has_selinux,
+            )
+            tree["HostConfig"]["Ulimits"] = ulimits(await self._sandboxes.process_limits(uid))
             tree["HostConfig"]["LogConfig"] = log_config(self._settings)
             if config.target:
                 target = await self._containers.running(uid, config.target)

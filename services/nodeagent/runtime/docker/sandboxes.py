@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from pybernetes.linux.pids import read_proc_file
 from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
@@ -31,6 +32,8 @@ class DockerSandboxes:
         """Whether the engine accepts our cgroup paths; False with the systemd cgroup driver."""
         self.has_userns = False
         """Whether the engine has user namespace remapping."""
+        self.has_selinux = False
+        """Whether the engine confines containers with SELinux."""
 
     async def observe(self, uid: str, entry: Mapping[str, Any]) -> Sandbox | None:
         """Return the Sandbox for a list entry, if it runs and its network setup finished."""
@@ -66,7 +69,8 @@ class DockerSandboxes:
 
     async def _create(self, pod: SandboxConfig) -> None:
         name = f"{self._config.node_name}-{pod.uid}"
-        container = await self._containers.create(sandbox_tree(self._config, pod), name)
+        tree = sandbox_tree(self._config, pod, has_selinux=self.has_selinux)
+        container = await self._containers.create(tree, name)
         if pod.host_network:
             return
         with network_namespace(await self._pid(container), container) as namespace:
@@ -93,6 +97,13 @@ class DockerSandboxes:
                 with network_namespace(await self._pid(each["Id"]), each["Id"]) as namespace:
                     return await localhost.dial(namespace, port)
         raise ConnectionRefusedError("the pod sandbox no longer exists")
+
+    async def process_limits(self, uid: str) -> str:
+        """Return /proc/PID/limits of a pod's pause container; empty if it does not run."""
+        for each in await self._list(uid):
+            if each["State"] == "running":
+                return read_proc_file(await self._pid(each["Id"]), "limits") or ""
+        return ""
 
     async def _pid(self, container: str) -> int:
         return int((await self._containers.show(container))["State"]["Pid"])

@@ -3,6 +3,7 @@
 Source: Docker Engine API, HostConfig; moby, daemon/daemon_unix.go (parseSecurityOpt).
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from math import ceil
@@ -37,6 +38,10 @@ PAUSE_OOM_SCORE = -998
 Source: kubelet, pkg/kubelet/qos/policy.go.
 """
 NANOS_PER_MILLI = 1_000_000
+OPEN_FILES_MAX = 1 << 20
+"""The soft limit is not raised further, since some programs allocate memory for each descriptor."""
+NO_SELINUX_LABEL = "label=disable"
+"""Volumes are not labelled, so SELinux would deny a confined container its files."""
 
 
 def node_labels(config: Config) -> dict[str, str]:
@@ -54,13 +59,18 @@ def labels_of(node: Config, uid: str) -> dict[str, str]:
     return node_labels(node) | {POD: uid}
 
 
-def sandbox_tree(node: Config, config: SandboxConfig) -> dict[str, Any]:
+def sandbox_tree(
+    node: Config, config: SandboxConfig, *, has_selinux: bool = False
+) -> dict[str, Any]:
     """Return the create request for a pod's pause container.
 
     It gets an empty network namespace, which the agent connects to the bridge in a millisecond; the
     engine would start a helper process for that and take longer than the rest of the pod's start.
     It runs without seccomp, since it makes only two system calls and a filter is slow to load.
     """
+    security_options = ["seccomp=unconfined"]
+    if has_selinux:
+        security_options.append(NO_SELINUX_LABEL)
     return {
         "Image": pause.IMAGE,
         "Hostname": "" if config.host_network else config.hostname,
@@ -76,7 +86,7 @@ def sandbox_tree(node: Config, config: SandboxConfig) -> dict[str, Any]:
             "CgroupParent": config.cgroup,
             "CpuShares": SHARES_MIN,
             "OomScoreAdj": attainable(PAUSE_OOM_SCORE),
-            "SecurityOpt": ["seccomp=unconfined"],
+            "SecurityOpt": security_options,
             "LogConfig": {"Type": "none"},
         },
     }
@@ -89,6 +99,8 @@ def container_tree(
     mounts: Iterable[BoundMount],
     image_user: str,
     seccomp: str,
+    *,
+    has_selinux: bool = False,
 ) -> dict[str, Any]:
     """Return the create request for a container; `seccomp` is a Localhost profile's JSON."""
     sandbox = f"container:{node.node_name}-{pod.uid}"
@@ -100,6 +112,7 @@ def container_tree(
         "OpenStdin": config.stdin,
         "StdinOnce": config.stdin and config.stdin_once,
         "StopSignal": config.stop_signal,
+        "Healthcheck": {"Test": ["NONE"]},  # Kubernetes never runs an image's HEALTHCHECK
         "Labels": labels_of(node, pod.uid) | {NAME: config.name, ATTEMPT: str(config.attempt)},
         "HostConfig": {
             "NetworkMode": sandbox,
@@ -123,6 +136,8 @@ def container_tree(
             ],
         },
     }
+    if has_selinux:
+        tree["HostConfig"]["SecurityOpt"].append(NO_SELINUX_LABEL)
     if config.command:
         tree["Entrypoint"] = list(config.command)
     if config.args or config.command:
@@ -153,6 +168,21 @@ def log_config(settings: Settings) -> dict[str, Any]:
     """Return the LogConfig, with the size and number of rotated files."""
     size, files = settings.container_log_max_size, settings.container_log_max_files
     return {"Type": "json-file", "Config": {"max-size": f"{size:d}", "max-file": f"{files}"}}
+
+
+def ulimits(default_limits: str) -> list[dict[str, Any]]:
+    """Return Ulimits that raise the soft limit of open files, which is 1,024 since Docker 29.
+
+    `default_limits` is /proc/PID/limits of a container without Ulimits; empty if it has exited. Its
+    hard limit is kept, because runc may be unable to set a higher one.
+    """
+    match = re.search(r"^Max open files +(\d+) +(\d+)", default_limits, re.MULTILINE)
+    if match is None:
+        return []
+    soft = int(match[1])
+    hard = int(match[2])
+    raised = min(hard, OPEN_FILES_MAX)
+    return [{"Name": "nofile", "Soft": max(soft, raised), "Hard": hard}]
 
 
 def limits_of(limits: Limits) -> dict[str, int]:

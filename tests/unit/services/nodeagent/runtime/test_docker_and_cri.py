@@ -17,7 +17,13 @@ from pybernetes.services.nodeagent.runtime.cri import logs, messages, network
 from pybernetes.services.nodeagent.runtime.cri.sessions import ExecSession, exit_code
 from pybernetes.services.nodeagent.runtime.docker.engine import api_version
 from pybernetes.services.nodeagent.runtime.docker.images import pull_error
-from pybernetes.services.nodeagent.runtime.docker.trees import container_tree, limits_of, privileges
+from pybernetes.services.nodeagent.runtime.docker.trees import (
+    container_tree,
+    limits_of,
+    privileges,
+    sandbox_tree,
+    ulimits,
+)
 from pybernetes.services.nodeagent.runtime.protocol import (
     BoundMount,
     ContainerConfig,
@@ -44,6 +50,27 @@ def test_security_context_maps_to_docker_host_config() -> None:
     assert config["SecurityOpt"] == ["no-new-privileges", "seccomp={}", "apparmor=web"]
     assert (config["MaskedPaths"], config["ReadonlyPaths"]) == ([], [])
     assert privileges(Security(seccomp="RuntimeDefault"), "")["SecurityOpt"] == []
+
+
+@pytest.mark.parametrize("has_selinux", [False, True])
+def test_docker_containers_get_no_selinux_label(has_selinux: bool) -> None:
+    sandbox = sandbox_tree(NODE, POD, has_selinux=has_selinux)
+    container = container_tree(NODE, POD, RUN, [], "", "", has_selinux=has_selinux)
+    for tree in (sandbox, container):
+        assert ("label=disable" in tree["HostConfig"]["SecurityOpt"]) == has_selinux
+
+
+def test_docker_runs_no_healthcheck() -> None:
+    assert container_tree(NODE, POD, RUN, [], "", "")["Healthcheck"] == {"Test": ["NONE"]}
+
+
+@pytest.mark.parametrize(
+    ("soft", "hard", "expected"),
+    [(1024, 524288, 524288), (1024, 1024, 1024), (1024, 1 << 30, 1 << 20), (1 << 30,) * 3],
+)
+def test_docker_soft_limit_of_open_files_is_raised_and_never_lowered(soft, hard, expected) -> None:
+    limits = f"Max processes   7   7   processes\nMax open files   {soft}   {hard}   files\n"
+    assert ulimits(limits) == [{"Name": "nofile", "Soft": expected, "Hard": hard}]
 
 
 def test_docker_cpu_limit_may_exceed_the_hosts_cpus() -> None:
