@@ -59,11 +59,24 @@ def connect() -> Docker:
     except (DockerError, ImportError, OSError, ValueError) as error:  # ssh:// needs a package
         cause = f"DOCKER_HOST or the Docker context cannot be used: {error}"
         raise UnusableEngine(Restriction(cause, f"correct or unset it, {OR_PROCESS}")) from error
-    # Each followed log holds a connection; at the default of 100, all other calls would wait.
-    docker.connector._limit = 0
-    # aiodocker 0.24 keeps aiohttp's default, which ends logs, events and waits after five minutes.
-    docker.session._timeout = aiohttp.ClientTimeout()
+    # aiodocker has found the engine. Its own session has not connected yet, and is replaced.
+    docker.session.detach()
+    docker.connector = _unlimited_connector(docker)
+    # aiohttp's default timeout would end logs, events and waits after five minutes.
+    docker.session = aiohttp.ClientSession(
+        connector=docker.connector, timeout=aiohttp.ClientTimeout()
+    )
     return docker
+
+
+def _unlimited_connector(docker: Docker) -> aiohttp.BaseConnector:
+    """Each followed log holds a connection; at the default of 100, all other calls would wait."""
+    connector: aiohttp.BaseConnector = docker.connector
+    if type(connector) is aiohttp.UnixConnector:
+        return aiohttp.UnixConnector(connector.path, limit=0)
+    if docker.docker_host.startswith(("tcp://", "http://")):
+        return aiohttp.TCPConnector(limit=0)
+    return connector  # only aiodocker's own has the settings for TLS or SSH
 
 
 def address_of(docker: Docker) -> str:

@@ -73,11 +73,13 @@ async def test_malformed_docker_host_is_reported(monkeypatch):
     assert (await detect_runtime()).reason.startswith("DOCKER_HOST or the Docker context cannot")
 
 
-async def test_streams_from_docker_have_no_time_limit(monkeypatch, tmp_path):
-    (path := tmp_path / "docker.sock").touch()
-    monkeypatch.setenv("DOCKER_HOST", f"unix://{path}")
+@pytest.mark.parametrize("address", ["unix://{}/docker.sock", "tcp://127.0.0.1:1"])
+async def test_streams_from_docker_are_unlimited_in_time_and_number(monkeypatch, tmp_path, address):
+    monkeypatch.setenv("DOCKER_HOST", address.format(tmp_path))
     async with connect() as docker:
-        assert docker.session.timeout.total is None
+        connector = docker.session.connector
+        assert (docker.session.timeout.total, connector.limit) == (None, 0)
+    assert connector.closed
 
 
 async def test_all_nodes_keep_the_docker_runtime_while_the_engine_is_down(tmp_path):
