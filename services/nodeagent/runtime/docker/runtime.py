@@ -136,8 +136,10 @@ class DockerRuntime(ContainerRuntime):
             try:
                 await self._follow_events()
             except (DockerError, aiohttp.ClientError, OSError) as error:
-                log.warning("Docker event stream interrupted", why=str(error))
-                self.fault = f"container runtime is down: {error}"
+                fault = f"container runtime is down: {error}"
+                if fault != self.fault:
+                    log.warning("Docker event stream interrupted", why=str(error))
+                self.fault = fault
             await asyncio.sleep(RECONNECT_S)
 
     async def _follow_events(self) -> None:
@@ -145,6 +147,8 @@ class DockerRuntime(ContainerRuntime):
         filters = {"label": pairs(node_labels(self._config)), "type": ["container"]}
         query = self._docker._query("events", params={"filters": orjson.dumps(filters).decode()})
         async with query as response, response:  # the query does not close its response
+            if self.fault:
+                log.info("Docker event stream resumed")
             self.fault = ""
             for uid in await self.pods():
                 self._on_change(uid)
