@@ -34,15 +34,19 @@ class Changes:
     async def follow(self) -> None:
         """Report changes until cancelled, surviving runtime restarts."""
         before = await self._poll(set())
+        logged_cause = None
         while True:
             try:
                 async for event in self._client.stub.GetContainerEvents(pb.GetEventsRequest()):
+                    logged_cause = None
                     labels = dict(event.pod_sandbox_status.labels)
                     if self._labels.items() <= labels.items():
                         self._on_change(labels[POD])
             except RpcError as error:
-                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                    log.warning("CRI event stream interrupted", why=error.details())
+                is_supported = error.code() is not grpc.StatusCode.UNIMPLEMENTED
+                if is_supported and error.details() != logged_cause:
+                    logged_cause = error.details()
+                    log.warning("CRI event stream interrupted", why=logged_cause)
             await asyncio.sleep(POLL_INTERVAL_S)
             before = await self._poll(before)
 
