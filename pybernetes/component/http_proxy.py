@@ -3,11 +3,12 @@
 Source: golang.org/x/net/http/httpproxy, which Kubernetes, containerd and Docker use.
 """
 
+import base64
 import os
 from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import TYPE_CHECKING, Final
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 
 if TYPE_CHECKING:
     from aiohttp import ClientHandlerType, ClientRequest, ClientResponse
@@ -48,24 +49,47 @@ async def proxy_middleware(
 ) -> "ClientResponse":
     """Choose the proxy for each request of an aiohttp session, and again for each redirect."""
     import aiohttp
-    from yarl import URL
 
     url = request.url
     try:
         proxy = proxy_for(url.scheme, url.raw_host or "", url.port or 0)
     except ProxyError as error:
         raise aiohttp.ClientConnectionError(str(error)) from None
-    request.proxy = URL(proxy.geturl()) if proxy else None
+    if proxy:
+        _send_through(proxy, request)
     try:
         return await handler(request)
-    # aiohttp's error message contains the proxy's password
+    # aiohttp's error names the proxy but not the destination, and holds the proxy's password.
     except aiohttp.ClientHttpProxyError as error:
-        raise aiohttp.ClientConnectionError(refusal(error.status)) from None
+        authority = f"{url.host_subcomponent}:{url.port}"
+        raise aiohttp.ClientConnectionError(refusal(error.status, authority)) from None
 
 
-def refusal(status: int) -> str:
-    """Return the error text for a proxy's response to CONNECT."""
-    return f"proxyconnect: the proxy responded with status {status}"
+def _send_through(proxy: SplitResult, request: "ClientRequest") -> None:
+    """Set a request's proxy. The login is kept from aiohttp, which would encode it as Latin-1."""
+    from yarl import URL
+
+    host_and_port = proxy.netloc.rpartition("@")[2]
+    proxy_url = URL(f"{proxy.scheme}://{host_and_port}")
+    headers = login_headers(proxy)
+    if request.is_ssl():  # only CONNECT is for the proxy; the destination reads the request
+        request.update_proxy(proxy_url, None, headers)
+    else:
+        request.update_proxy(proxy_url, None, None)
+        request.headers.update(headers)
+
+
+def login_headers(proxy: SplitResult) -> dict[str, str]:
+    """Return the header for the login in a proxy's URL, if any. As in Go, its bytes are kept."""
+    if proxy.username is None:
+        return {}
+    login = unquote_to_bytes(os.fsencode(f"{proxy.username}:{proxy.password or ''}"))
+    return {"Proxy-Authorization": f"Basic {base64.b64encode(login).decode()}"}
+
+
+def refusal(status: int, authority: str) -> str:
+    """Return the error text for a proxy's response to a CONNECT to `host:port`."""
+    return f"proxyconnect: the proxy responded with status {status} for {authority}"
 
 
 def _variable(environment: Mapping[str, str], name: str) -> str:

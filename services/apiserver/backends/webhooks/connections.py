@@ -1,13 +1,17 @@
 """A pool of keep-alive connections to webhooks."""
 
-import base64
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from urllib.parse import unquote
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.http_proxy import DEFAULT_PORTS, ProxyError, proxy_for, refusal
+from pybernetes.component.http_proxy import (
+    DEFAULT_PORTS,
+    ProxyError,
+    login_headers,
+    proxy_for,
+    refusal,
+)
 from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable
@@ -164,10 +168,7 @@ async def external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
             yield pipe
         return
     authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    fields = [("Host", authority)]
-    if proxy.username is not None:
-        login = f"{unquote(proxy.username)}:{unquote(proxy.password or '')}"
-        fields.append(("Proxy-Authorization", f"Basic {base64.b64encode(login.encode()).decode()}"))
+    fields = [("Host", authority), *login_headers(proxy).items()]
     proxy_host, proxy_port = proxy.hostname or "", proxy.port or DEFAULT_PORTS[proxy.scheme]
     async with AsyncExitStack() as stack:
         try:
@@ -181,5 +182,5 @@ async def external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
         await exchange.send_request(authority, fields)
         status = (await exchange.head()).status
         if not 200 <= status < 300:
-            raise ProxyError(refusal(status))
+            raise ProxyError(refusal(status, authority))
         yield pipe
