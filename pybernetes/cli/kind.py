@@ -205,7 +205,7 @@ def _existing(arguments: Arguments) -> ClusterSpec:
 
 
 def _create(arguments: Arguments) -> None:
-    from pybernetes.operations.kind import config, create
+    from pybernetes.operations.kind import config, containerd, create
 
     try:
         timeout_s = max(TIMEOUT_MIN_S, durations.parse(arguments.wait) / 1e9)
@@ -247,6 +247,7 @@ def _create(arguments: Arguments) -> None:
     notes = [str(restriction) for restriction in startup.file_system_restrictions(spec)]
     if spec.has_rootless_network and (note := startup.rootless_note(spec)):
         notes.append(note)
+    notes += containerd.runtime_warnings(spec)
     for note in notes:
         _log(arguments, f"WARNING: {pasting.with_program(hints.for_cluster(note, spec.data_dir))}")
     flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""

@@ -32,6 +32,8 @@ LOAD_BALANCER_BITS = 4
 LOOPBACK = "127.0.0.1"
 CONTEXT = "pybernetes"
 EXTERNAL_ETCD = "external-etcd"
+KIND_LOGINS = "registry-logins.json"
+"""The logins of a kind config, which are written before cluster.json."""
 FENCED = "fenced"
 """The prefix of the marker file fenced.EPOCH.SERVER, whose name overrides cluster.json until the
 next `save`.
@@ -414,7 +416,7 @@ def marked_nodes(directory: Path, suffix: str = "") -> tuple[int, ...]:
 def _is_leftover(path: Path) -> bool:
     """`kind delete cluster` leaves $KUBECONFIG without a cluster, and that may point here."""
     is_unused = path.name == "kubeconfig" and path.is_file() and b"server" not in path.read_bytes()
-    return is_unused or path.name == CLUSTERS or path.name.endswith(".partial")
+    return is_unused or path.name in (CLUSTERS, KIND_LOGINS) or path.name.endswith(".partial")
 
 
 def save(spec: ClusterSpec) -> None:

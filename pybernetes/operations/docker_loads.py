@@ -1,4 +1,4 @@
-"""Tells the nodes of a cluster on Docker which images were loaded, so that they do not pull them."""
+"""Tells a cluster's nodes on Docker which images were loaded, so that they do not pull them."""
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.core.references import parse

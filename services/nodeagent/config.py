@@ -72,7 +72,7 @@ class Config(ComponentOptions):
         (), "registries that use plain HTTP or an untrusted certificate, as host:port"
     )
     registry_mirrors: tuple[str, ...] = option(
-        (), "mirrors to try before a registry, as docker.io=host:port"
+        (), "the process runtime's mirrors to try before a registry, as docker.io=host:port[/path]"
     )
     docker_login: Path | None = option(
         None, "Docker's config.json, whose logins and credential helpers serve every pod's pulls"

@@ -16,7 +16,8 @@ from .image_layers import Image, digest_of, index
 TOKEN = "a-token"
 SIGNED = "?signature=a%2Fb%2Bc%3d"
 """The query of a pre-signed URL, which is valid only if its encoding is preserved."""
-PATH = re.compile(r"/v2/(.+)/(manifests|blobs)/([^/]+)")
+PATH = re.compile(r"(?:/.+?)??/v2/(.+)/(manifests|blobs)/([^/?]+)(?:\?ns=.+)?")
+"""As a mirror, the registry also serves below any prefix."""
 
 
 class ReceivedRequest(NamedTuple):
@@ -42,6 +43,8 @@ class ImageRegistry(HttpServer):
         """
         self.uses_token_auth = False
         """Whether pulls require a bearer token instead of basic authentication."""
+        self.token_host = ""
+        """The host of the token service, if it is another registry's."""
         self.token_padding = 0
         """Extra bytes in the response with a token."""
         self.blob_redirect_url = ""
@@ -154,7 +157,8 @@ class _Handler(Handler):
     def _send_error(self, status: int, code: str, message: str) -> None:
         headers = {}
         if status == 401:
-            realm = f'realm="http://{self.owner.host}/token",service="test"'
+            token_host = self.owner.token_host or self.owner.host
+            realm = f'realm="http://{token_host}/token",service="test"'
             kind = f"Bearer {realm}" if self.owner.uses_token_auth else 'Basic realm="test"'
             headers["WWW-Authenticate"] = kind
         if status == 429 and self.owner.retry_after:

@@ -40,6 +40,7 @@ _MISSING_KEY: Final = re.compile(r"couldn't find key (\S+) in (ConfigMap|Secret)
 _MISSING_ITEM: Final = re.compile(r'volume "([^"]+)" : .*non-existent (config|secret) key: (\S+)')
 _BACK_OFF: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
 _LOGIN_EVENTS: Final = ("FailedToRetrieveImagePullSecret", "FailedToRetrieveDockerLogin")
+_FAILED_MIRROR: Final = re.compile(r"(?:^|[:;] )mirror (\S+): ")
 _RATE_LIMIT: Final = re.compile(r"toomanyrequests|too many requests", re.IGNORECASE)
 _NO_IMAGES: Final = re.compile(r"no image provides a command|this node does not use images")
 _RUNS_AS_ROOT: Final = re.compile(r"has runAsNonRoot and image|runAsUser breaks non-root policy")
@@ -209,10 +210,13 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         return Cause(reason, summary, (ref,), [message], step, due=due)
     if reason in _PULL_REASONS:
         secrets = inquiry.warnings(pod, *_LOGIN_EVENTS)[:1]
-        evidence = [_BACK_OFF.sub("", message), *map(message_of, secrets)]
+        ignored_mirrors = inquiry.warnings(pod, "RegistryMirrorIgnored")[:1]
+        evidence = [_BACK_OFF.sub("", message), *map(message_of, (*secrets, *ignored_mirrors))]
         summary = f'{run.title} cannot pull image "{run.container.image}".'
         advice = "Check the registry, or correct the image's name, its tag or imagePullSecrets"
         step = changes.step(inquiry, pod, advice)
+        if mirrors := _FAILED_MIRROR.findall(message):
+            step = steps.say(f"Check the mirror {' and '.join(mirrors)}, and its login") + step
         if _RATE_LIMIT.search(message):
             summary = f"{summary.removesuffix('.')}: the registry's rate limit is reached (429)."
             step = steps.say(

@@ -46,7 +46,7 @@ class ImageSources:
     always_pull: bool = False
     insecure_registries: Sequence[str] = ()
     mirrors: Sequence[tuple[str, str]] = ()
-    """Pairs of a registry and the host of its mirror."""
+    """Pairs of a registry and the address of its mirror."""
     docker_login: Path | None = None
     """Docker's config.json."""
 
@@ -164,5 +164,6 @@ class BaseImages:
             platform.machine(),
             insecure=self._sources.insecure_registries,
             mirrors=self._sources.mirrors,
+            docker_login=self._sources.docker_login,
         )
         return await puller.pull(reference, logins)

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 from pybernetes.logs import get_logger
@@ -11,9 +12,11 @@ from pybernetes.uninterrupted import in_thread
 from ..core import manifests
 from ..core.logins import Login, fingerprint, key_of
 from ..core.manifests import ImageError, Manifest
+from ..core.mirrors import Mirror, mirrors_of, without_login
 from ..core.references import Reference
 from .add import add_image
-from .registry import Registry, is_loopback, registry_of
+from .docker_login import DockerLogin, LookupResult
+from .registry import Registry, api_host, is_loopback, registry_of
 from .registry_responses import ImageNotAccessible, RateLimited
 from .store import StoredImage, UnpackingStore
 
@@ -47,48 +50,87 @@ class Puller:
         machine: str,
         insecure: Collection[str] = (),
         mirrors: Collection[tuple[str, str]] = (),
+        docker_login: Path | None = None,
     ) -> None:
         """`insecure` lists registries without a trusted certificate, besides loopback ones.
 
-        `mirrors` holds (registry, mirror host) pairs.
+        `mirrors` holds (registry, mirror address) pairs, and `docker_login` the mirrors' logins.
         """
         self._store = store
         self._mirrors = mirrors
         self._machine = machine
-        self._insecure = insecure
+        self._insecure = {without_login(host) for host in insecure}
+        self._docker_login = None if docker_login is None else DockerLogin(docker_login)
         self._rate_limits: dict[_Account, _RateLimit] = {}
 
     async def pull(self, image: Reference, logins: Sequence[Login]) -> StoredImage:
         """Pull an image, trying the mirrors first and then the registry with each login.
 
-        Raises ImageError.
+        Raises ImageError, which names each host that failed.
         """
-        mirrors = [mirror for registry, mirror in self._mirrors if registry == image.registry]
-        for mirror in mirrors:
+        failures = []
+        for mirror in mirrors_of(image.registry, self._mirrors):
             try:
-                return await self._pull_from(mirror, image, login=None)
+                return await self._pull_from_mirror(mirror, image, logins)
             except ImageError as error:
+                cause = str(error).removeprefix(f"{mirror.host}: ")
                 log.info(
-                    "skipping registry mirror", image=str(image), mirror=mirror, why=str(error)
+                    "skipping registry mirror", image=str(image), mirror=str(mirror), why=cause
                 )
+                failures.append(f"mirror {mirror}: {cause}")
+        try:
+            return await self._try_logins(None, image, logins or (None,))
+        except ImageError as error:
+            if not failures:
+                raise
+            cause = str(error).removeprefix(f"{image.registry}: ")
+            failures.append(f"registry {image.registry}: {cause}")
+            raise ImageError("; ".join(failures)) from error
+
+    async def _pull_from_mirror(
+        self, mirror: Mirror, image: Reference, registry_logins: Sequence[Login]
+    ) -> StoredImage:
+        """Pull with the logins for the mirror's own host, and then without one."""
+        lookup = LookupResult()
+        if api_host(mirror.host) == api_host(image.registry):  # only its path or scheme differs
+            lookup = LookupResult(tuple(registry_logins))
+        elif self._docker_login:
+            lookup = await self._docker_login.find(mirror.own_name(image))
+        logins: list[Login | None] = [*lookup.logins, None]
+        if mirror.user:
+            logins.insert(0, Login(mirror.user, mirror.password, is_of_node=True))
+        try:
+            return await self._try_logins(mirror, image, logins)
+        except ImageError as error:
+            if lookup.error:
+                raise ImageError(f"{error} (its login cannot be read: {lookup.error})") from error
+            raise
+
+    async def _try_logins(
+        self, mirror: Mirror | None, image: Reference, logins: Sequence[Login | None]
+    ) -> StoredImage:
+        """Pull from a mirror, or else the registry, with the first login that is accepted."""
         refusals = []
-        for login in logins or (None,):
+        for login in logins:
             try:
-                return await self._pull_from(image.registry, image, login)
+                return await self._pull_from(mirror, image, login)
             except ImageNotAccessible as error:
                 if str(error) not in refusals:
                     refusals.append(str(error))
         raise ImageError("; ".join(refusals))
 
-    async def _pull_from(self, host: str, image: Reference, login: Login | None) -> StoredImage:
+    async def _pull_from(
+        self, mirror: Mirror | None, image: Reference, login: Login | None
+    ) -> StoredImage:
         """Pull with one login, but send no request until its last Retry-After has passed."""
+        host = mirror.host if mirror else image.registry
         account = _Account(host, fingerprint(login) if login else "")
         limit = self._rate_limits.get(account)
         if limit and time.monotonic() < limit.until_s:
             raise ImageNotAccessible(limit.message)
         self._rate_limits.pop(account, None)
         try:
-            return await self._download(image, login, host)
+            return await self._download(mirror, image, login)
         except RateLimited as error:
             self._remember_limit(account, error)
             raise
@@ -102,9 +144,17 @@ class Puller:
             oldest = next(iter(self._rate_limits))
             del self._rate_limits[oldest]
 
-    async def _download(self, image: Reference, login: Login | None, host: str) -> StoredImage:
-        is_insecure = host in self._insecure or is_loopback(host)
-        async with registry_of(image, login, host, is_insecure=is_insecure) as registry:
+    def _is_insecure(self, mirror: Mirror | None, image: Reference) -> bool:
+        if mirror and mirror.allows_http:
+            return True
+        host = mirror.host if mirror else image.registry
+        return host in self._insecure or is_loopback(host)
+
+    async def _download(
+        self, mirror: Mirror | None, image: Reference, login: Login | None
+    ) -> StoredImage:
+        is_insecure = self._is_insecure(mirror, image)
+        async with registry_of(image, login, mirror, is_insecure=is_insecure) as registry:
             if stored := await self._reuse_if_current(image, registry, key_of(login)):
                 return stored
             document, digest = await registry.manifest(image.version)

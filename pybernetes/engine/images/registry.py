@@ -23,6 +23,7 @@ from pybernetes.component.trust import client_context
 
 from ..core.logins import Login
 from ..core.manifests import MEDIA_TYPES, Blob, ImageError, digest_of
+from ..core.mirrors import Mirror
 from ..core.references import HUB, Reference
 from .registry_auth import Authenticator
 from .registry_responses import (
@@ -55,9 +56,9 @@ RETRIED_ERRORS: Final = (
 
 @asynccontextmanager
 async def registry_of(
-    image: Reference, login: Login | None, host: str, *, is_insecure: bool
+    image: Reference, login: Login | None, mirror: Mirror | None = None, *, is_insecure: bool
 ) -> AsyncIterator["Registry"]:
-    """Yield a client for the registry or mirror at `host`.
+    """Yield a client for an image's registry, or for one of its mirrors.
 
     An insecure host may have an untrusted certificate or use plain HTTP.
     """
@@ -74,7 +75,7 @@ async def registry_of(
         auto_decompress=False,  # digests cover the bytes as sent
         requote_redirect_url=False,  # requoting would invalidate signed URLs
     ) as session:
-        yield Registry(session, image, login, host, is_insecure=is_insecure)
+        yield Registry(session, image, login, mirror, is_insecure=is_insecure)
 
 
 class Registry:
@@ -85,20 +86,27 @@ class Registry:
         session: aiohttp.ClientSession,
         image: Reference,
         login: Login | None,
-        host: str,
+        mirror: Mirror | None,
         *,
         is_insecure: bool,
     ) -> None:
         self._session = session
-        self._image = image
+        self._image = mirror.own_name(image) if mirror else image
+        """The image's name at the host that is asked."""
         self._login = login
-        self._is_mirror = host != image.registry
-        host = HUB_HOST if host == HUB else host
+        self._is_mirror = mirror is not None
+        api_root = mirror.api_root if mirror else "/v2"
+        self._repository_path = f"{api_root}/{image.path}"
+        host = api_host(self._image.registry)
+        is_proxy = host != api_host(image.registry)
+        self._query = {"ns": image.registry} if is_proxy else {}
+        """By `ns`, one mirror can serve several registries."""
         self._addresses = [f"https://{host}"]
         """The base URLs to try in order, until one has responded."""
         if is_insecure:
             self._addresses.append(f"http://{host}")
-        self._authenticator = Authenticator(session, image)
+        upstream = image.registry if is_proxy else ""
+        self._authenticator = Authenticator(session, self._image, upstream)
         self._authorization: dict[str, str] = {}
 
     async def manifest(self, version: str) -> tuple[Any, str]:
@@ -216,10 +224,10 @@ class Registry:
         """Send a request to the first reachable address, and use only that one afterwards."""
         all_headers = {**headers, **self._authorization}
         while True:
-            url = f"{self._addresses[0]}/v2/{self._image.path}/{path}"
+            url = f"{self._addresses[0]}{self._repository_path}/{path}"
             try:
                 response = await self._session.request(
-                    method, url, headers=all_headers, allow_redirects=True
+                    method, url, params=self._query, headers=all_headers, allow_redirects=True
                 )
             except aiohttp.ClientConnectionError:
                 if len(self._addresses) == 1:
@@ -228,6 +236,11 @@ class Registry:
             else:
                 del self._addresses[1:]
                 return response
+
+
+def api_host(registry: str) -> str:
+    """Return the host that serves a registry's API."""
+    return HUB_HOST if registry == HUB else registry
 
 
 def _backoff_s(tries: int) -> float:
@@ -243,7 +256,10 @@ async def _wait_for_rate_limit(limit: RateLimited, tries: int) -> None:
 
 def is_loopback(registry: str) -> bool:
     """Return whether a registry is on loopback, which Docker also treats as insecure."""
-    host = URL(f"http://{registry}").host or ""
+    try:
+        host = URL(f"http://{registry}").host or ""
+    except ValueError:  # the request will report it
+        return False
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
@@ -251,4 +267,6 @@ def is_loopback(registry: str) -> bool:
 
 
 def _reason(error: BaseException) -> str:
+    if isinstance(error, aiohttp.InvalidURL):
+        return f"invalid URL: {error}"
     return str(error) or type(error).__name__

@@ -14,7 +14,7 @@ from pybernetes.formats.go_json import fields, first_value
 
 from ..core.logins import Login
 from ..core.manifests import ImageError
-from ..core.references import Reference
+from ..core.references import HUB, Reference
 from .registry_responses import read_document, read_error
 
 CLIENT_ID = "pybernetes"
@@ -26,7 +26,9 @@ _PARAMETER: Final = re.compile(
 class Authenticator:
     """Gets the permission to pull one image. Raises ImageError or an aiohttp error."""
 
-    def __init__(self, session: aiohttp.ClientSession, image: Reference) -> None:
+    def __init__(self, session: aiohttp.ClientSession, image: Reference, upstream: str) -> None:
+        """`upstream` is the registry that a mirror stands in for; empty for a registry itself."""
+        self._upstream = upstream
         self._session = session
         self._image = image
 
@@ -41,6 +43,8 @@ class Authenticator:
         realm = URL(challenge.get("realm", ""))
         if realm.scheme not in ("http", "https"):
             raise ImageError(f"{registry} requires a token, but names no realm")
+        if _is_token_service_of(self._upstream, realm):
+            login = None  # the mirror has passed on the registry's challenge
         if login and realm.scheme == "http" and refusal.url.scheme == "https":
             raise ImageError(f"{registry} asks for credentials to be sent to {realm} without TLS")
         token = await self._fetch_token(
@@ -79,6 +83,11 @@ class Authenticator:
         if not token or not isinstance(token, str):
             raise ImageError(f"{realm} returned no token")
         return token
+
+
+def _is_token_service_of(registry: str, realm: URL) -> bool:
+    host = f"auth.{HUB}" if registry == HUB else registry
+    return host == realm.host_port_subcomponent
 
 
 def _bearer_challenge(refusal: aiohttp.ClientResponse) -> dict[str, str] | None:

@@ -3,11 +3,9 @@
 import ipaddress
 import os
 import re
-import tomllib
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Annotated, Any, Literal
-from urllib.parse import urlsplit
 
 import msgspec
 from msgspec import Meta, Struct
@@ -18,7 +16,7 @@ from pybernetes.machinery import names
 from pybernetes.machinery.json_values import without_nulls
 from pybernetes.rules.host_ports import ANY_IP
 
-from . import kubeadm
+from . import containerd, kubeadm
 
 CONTROL_PLANE = "control-plane"
 TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
@@ -139,7 +137,7 @@ def parse(text: bytes) -> Cluster:
     if all(node.role != CONTROL_PLANE for node in cluster.nodes):
         raise ValueError("must have at least one control-plane node")
     try:
-        registries(cluster.containerd_config_patches)
+        containerd.parse(cluster.containerd_config_patches)
     except ValueError as error:
         raise ValueError(f"containerdConfigPatches: {error}") from error
     for index in range(len(cluster.nodes)):
@@ -256,7 +254,7 @@ def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
     for key in cluster.runtime_config:
         yield f"runtimeConfig.{key} is ignored: the set of APIs cannot be changed"
     yield from _patch_warnings(cluster)
-    for path in registries(cluster.containerd_config_patches)[2]:
+    for path in containerd.parse(cluster.containerd_config_patches).ignored:
         yield f"containerdConfigPatches: {path} is ignored: the cluster has no such setting"
     if cluster.containerd_json_patches:
         yield "containerdConfigPatchesJSON6902 is ignored: the cluster has no containerd of its own"
@@ -320,30 +318,3 @@ def _is_ipv4(address: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-def registries(patches: Sequence[str]) -> tuple[list[str], list[str], list[str]]:
-    """Return the mirrors, the insecure registries, and other fields' paths. Raises ValueError."""
-    mirrors, insecure, others = [], [], []
-    for path, value in (each for text in patches for each in _leaves(tomllib.loads(text))):
-        match path[2:], value:
-            case ("registry", "mirrors", registry, "endpoint"), list() if registry != "*":
-                for url in (urlsplit(x if "://" in x else f"//{x}") for x in map(str, value)):
-                    if url.path.strip("/") not in ("", "v2"):
-                        others.append(f"{'.'.join(path)} {url.geturl()}")
-                        continue
-                    mirrors.append(f"{registry}={url.netloc}")
-                    insecure += [url.netloc] if url.scheme == "http" else []
-            case ("registry", "configs", host, "tls", "insecure_skip_verify"), bool():
-                insecure += [host] if value else []
-            case _:
-                others.append(".".join(path))
-    return mirrors, insecure, others
-
-
-def _leaves(tree: Any, *path: str) -> Iterator[tuple[tuple[str, ...], Any]]:
-    if isinstance(tree, dict):
-        for key, value in tree.items():
-            yield from _leaves(value, *path, key)
-    else:
-        yield path, tree

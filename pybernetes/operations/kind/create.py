@@ -19,7 +19,7 @@ from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up
-from . import config, release
+from . import config, containerd, release
 
 SETTINGS = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
@@ -64,6 +64,7 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
         kubelets, patched_fields = _patched_fields(cluster, log)
     except ValueError as error:
         raise ClusterError(f"kubeadmConfigPatches: {error}") from error
+    registries = containerd.parse(cluster.containerd_config_patches)
     nodes = [
         {
             "name": names[index],
@@ -73,7 +74,7 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
             "mounts": [each.flag for each in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, log)),
             "kubelet": kubelets[index],
-            "registries": [*config.registries(cluster.containerd_config_patches)[:2]],
+            "registries": [registries.mirrors, registries.insecure],
         }
         for index, node in enumerate(cluster.nodes)
     ]
@@ -164,6 +165,7 @@ def start(
     for mount in (each for node in cluster.nodes for each in node.extra_mounts):
         if not os.path.lexists(mount.host_path):
             os.makedirs(mount.host_path)  # as Docker does
+    overrides = overrides | containerd.save_logins(cluster.containerd_config_patches, directory)
     # its progress output uses process names, not kind's node names
     with redirect_stdout(io.StringIO()):
         spec = bring_up(directory, directory.name, overrides, timeout_s)

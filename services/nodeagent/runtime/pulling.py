@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import Protocol
 
 from pybernetes.engine.core.logins import Login, key_of, matching
+from pybernetes.engine.core.mirrors import mirrors_of
 from pybernetes.engine.core.references import Reference, is_loaded, parse
 from pybernetes.engine.images.docker_login import DockerLogin
 from pybernetes.formats.platforms import architecture_mismatch
 
+from ..core.images.sources import mirrors
 from ..core.pods.observed import Image
 from .protocol import ContainerConfig, EmitEvent, StartError
 
@@ -42,7 +44,9 @@ class ImageStore(Protocol):
 class Pulls:
     """Decides when a node pulls an image, and with which credentials."""
 
-    def __init__(self, docker_login: Path | None) -> None:
+    def __init__(self, docker_login: Path | None, ignored_mirrors: Sequence[str] = ()) -> None:
+        """`ignored_mirrors` is --registry-mirrors, for a runtime whose engine does the pulls."""
+        self._ignored_mirrors = mirrors(ignored_mirrors)
         self._docker_login = None if docker_login is None else DockerLogin(docker_login)
         self._verified: deque[tuple[Reference, frozenset[str]]] = deque(maxlen=VERIFIED_MAX)
         """Each reference that was pulled by digest, and the keys of its pod's credentials."""
@@ -61,6 +65,7 @@ class Pulls:
             raise StartError("ErrImageNeverPull", text)
         reference = reference_of(config.image)
         emit("Pulling", f"Pulling image {name}")
+        self._warn_of_ignored_mirrors(reference, emit)
         started_s = asyncio.get_running_loop().time()
         logins = (*matching(reference, config.logins), *await self._node_logins(reference, emit))
         try:
@@ -88,6 +93,12 @@ class Pulls:
         return store.checks_access or any(
             pulled == reference and tried <= keys for pulled, tried in self._verified
         )
+
+    def _warn_of_ignored_mirrors(self, reference: Reference, emit: EmitEvent) -> None:
+        if ignored := mirrors_of(reference.registry, self._ignored_mirrors):
+            names = ", ".join(map(str, ignored))
+            advice = "only the process runtime uses it; configure the container engine instead"
+            emit("RegistryMirrorIgnored", f"Pulling without the mirror {names}: {advice}")
 
     async def _node_logins(self, reference: Reference, emit: EmitEvent) -> Sequence[Login]:
         if self._docker_login is None:

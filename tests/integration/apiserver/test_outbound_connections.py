@@ -23,6 +23,7 @@ from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.component.rpc import channel as rpc_channel
 from pybernetes.component.rpc.transports import Pair
+from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import parse
 from pybernetes.engine.images.registry import registry_of
 from pybernetes.machinery.errors import Unavailable
@@ -31,7 +32,7 @@ from tests.support.http_server import Handler, HttpServer
 
 HOST = "outside.test"
 """Only the proxy can resolve this name."""
-PROXY_AUTHORIZATION = "Basic " + base64.b64encode(b"jo:p@ss").decode()
+PROXY_AUTHORIZATION = "Basic " + base64.b64encode("jo:p@ss€".encode()).decode()
 HEADERS, SETTINGS, PING = 1, 4, 6
 PEM = serialization.Encoding.PEM
 
@@ -39,6 +40,9 @@ PEM = serialization.Encoding.PEM
 class JsonHandler(Handler):
     def do_GET(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if "Proxy-Authorization" in self.headers:
+            self.send_error(400, "the proxy's login has reached the destination")
+            return
         self.send_response(307 if self.path == "/moved" else 200)
         self.send_header("Location", f"https://127.0.0.1:{self.owner.port}/")
         self.send_header("Content-Type", "application/json")
@@ -117,7 +121,7 @@ async def tunnels(
         lambda *streams: tasks.append(asyncio.create_task(serve(*streams))), "127.0.0.1", 0, ssl=tls
     )
     scheme, port = "https://" if tls else "", proxy.sockets[0].getsockname()[1]
-    monkeypatch.setenv("HTTPS_PROXY", f"{scheme}jo:p%40ss@127.0.0.1:{port}")
+    monkeypatch.setenv("HTTPS_PROXY", f"{scheme}jo:p%40ss%E2%82%AC@127.0.0.1:{port}")
     monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
     monkeypatch.setenv("SSL_CERT_FILE", str(chain / "root.crt"))
     async with proxy:
@@ -143,7 +147,7 @@ async def call_webhook() -> object:
 
 
 async def call_registry() -> object:
-    async with registry_of(parse(f"{HOST}/app:1"), None, HOST, is_insecure=False) as registry:
+    async with registry_of(parse(f"{HOST}/app:1"), None, is_insecure=False) as registry:
         return (await registry.manifest("1"))[0]
 
 
@@ -153,13 +157,13 @@ async def test_requests_go_through_the_proxy(tunnels: list[str], send) -> None:
     assert tunnels == [f"{HOST}:443"]
 
 
-@pytest.mark.parametrize("send", [call_remote, call_webhook])
-async def test_proxy_error_is_reported_without_the_password(
+@pytest.mark.parametrize("send", [call_remote, call_webhook, call_registry])
+async def test_proxy_error_names_the_host_and_not_the_password(
     tunnels: list[str], send, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HTTPS_PROXY", os.environ["HTTPS_PROXY"].replace("p%40ss", "wrong"))
     with pytest.raises(
-        (RemoteError, Unavailable), match="proxy responded with status 407"
+        (RemoteError, Unavailable, ImageError), match=f"responded with status 407 for {HOST}:443"
     ) as error:
         await send()
     assert "wrong" not in str(error.value)

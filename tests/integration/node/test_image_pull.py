@@ -219,7 +219,7 @@ async def test_mirrors_are_tried_first_and_skipped_if_they_lack_the_image(
         mirrors = [("docker.io", empty.host), ("docker.io", registry_.host)]
         pulled = await Puller(store, "x86_64", (), mirrors).pull(parse("app:1"), ())
     assert store.find("docker.io/library/app:1") == pulled
-    assert [each.path for each in empty.requests] == ["/v2/library/app/manifests/1"]
+    assert [each.path for each in empty.requests] == ["/v2/library/app/manifests/1?ns=docker.io"]
 
 
 @pytest.mark.invariant

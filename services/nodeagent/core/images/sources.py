@@ -2,19 +2,25 @@
 
 from collections.abc import Sequence
 
+from pybernetes.engine.core.mirrors import parse, without_login
+
 AUTO, ALWAYS, NEVER = "auto", "always", "never"
 MODES = (AUTO, ALWAYS, NEVER)
 
 
 def mirrors(values: Sequence[str]) -> list[tuple[str, str]]:
     """Parse `registry=mirror` pairs. Raises ValueError."""
-    pairs = [each.partition("=")[::2] for each in values]
-    for (registry, mirror), text in zip(pairs, values, strict=True):
-        if not registry or not mirror or "/" in text:
-            raise ValueError(
-                f'--registry-mirrors: Invalid value: "{text}": must have the form'
-                " docker.io=mirror:port"
-            )
+    pairs = []
+    for text in values:
+        registry, _, address = text.partition("=")
+        try:
+            if not registry or not address or "/" in registry:
+                raise ValueError("must have the form docker.io=mirror:port[/path]")
+            parse(address)
+        except ValueError as error:
+            shown = without_login(text)
+            raise ValueError(f'--registry-mirrors: Invalid value: "{shown}": {error}') from None
+        pairs.append((registry, address))
     return pairs
 
 

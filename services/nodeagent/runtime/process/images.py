@@ -82,6 +82,7 @@ class LocalImages:
         self._mode = config.images
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
+        self._docker_login = config.docker_login
         directory = config.image_dir or config.data_dir / "images"
         self.store = UnpackingStore(directory.absolute(), owners)
         self._pulls = Pulls(config.docker_login)
@@ -215,7 +216,13 @@ class LocalImages:
     def _puller(self) -> "Puller":
         from pybernetes.engine.images.pull import Puller  # its HTTP client takes 100 ms to import
 
-        return Puller(self.store, platform.machine(), self._insecure, self._mirrors)
+        return Puller(
+            self.store,
+            platform.machine(),
+            insecure=self._insecure,
+            mirrors=self._mirrors,
+            docker_login=self._docker_login,
+        )
 
     def release(self) -> None:
         """Free the nameless images, after a container or an image volume has let go of one."""

@@ -101,6 +101,14 @@ def test_a_rate_limit_is_named_and_a_login_is_advised(message):
     assert "pybernetes up --docker-login" in finding.steps[-1]
 
 
+def test_the_mirrors_that_failed_are_named():
+    message = "mirror a:5000: 503: busy; mirror b/v2/hub: timeout; registry docker.io: timeout"
+    scene = Scene()
+    scene.pod("web", {"state": waiting("ErrImagePull", message)})
+    [finding] = scene.everything()
+    assert finding.next == "Check the mirror a:5000 and b/v2/hub, and its login."
+
+
 @pytest.mark.parametrize("reported", [APPARMOR, APPARMOR._replace(fix="sudo reboot")])
 def test_a_restriction_of_the_host_is_reported_with_this_releases_fix(reported):
     scene = Scene()

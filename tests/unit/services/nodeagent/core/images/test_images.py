@@ -231,6 +231,23 @@ def test_registry_mirrors_are_parsed_as_host_pairs() -> None:
         mirrors(["docker.io=a", "https://a"])
 
 
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("docker.io=ftp://a", "the scheme must be http or https"),
+        ("docker.io=https:///v2", "the mirror has no host"),
+        ("docker.io=jo:secret@a/b?c", "only ?override_path may follow the path"),
+        ("docker.io=jo:secret/secret@a", 'write "/" in a password as %2F'),
+        ("docker.io/team=a", "must have the form"),
+    ],
+)
+def test_an_invalid_mirror_is_refused_without_its_password(text: str, problem: str) -> None:
+    with pytest.raises(ValueError, match="--registry-mirrors: Invalid value") as error:
+        mirrors([text])
+    assert problem in str(error.value)
+    assert "secret" not in str(error.value)
+
+
 def test_auto_mode_pulls_only_if_the_host_lacks_the_command() -> None:
     on_host = {"is_present": True, "has_program": True}
     assert wants_image("auto", ["sh"], **on_host)

@@ -1,0 +1,81 @@
+"""The mirrors of a registry, and where a mirror serves an image. Pure.
+
+Source: containerd, docs/hosts.md, and registryEndpoints of its CRI plugin.
+"""
+
+from collections.abc import Iterable
+from dataclasses import field, replace
+from urllib.parse import unquote
+
+from pybernetes.primitives.dataclass import dataclass
+
+from .references import Reference
+
+ANY_REGISTRY = "*"
+API_VERSION = "v2"
+OVERRIDE_PATH = "override_path"
+"""As the query of an address, it says that the path is the API's root although it has no `v2`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mirror:
+    """A host that serves the images of another registry."""
+
+    host: str
+    """With its port, if any."""
+    api_root: str = f"/{API_VERSION}"
+    """The path that precedes a repository's in each URL."""
+    allows_http: bool = False
+    user: str = ""
+    password: str = field(default="", repr=False)
+
+    def __str__(self) -> str:
+        return self.host + self.api_root.removesuffix(f"/{API_VERSION}")
+
+    def own_name(self, image: Reference) -> Reference:
+        """Return the name that an image has at this mirror, to which logins and tokens refer."""
+        _, _, project = f"{self.api_root}/".partition(f"/{API_VERSION}/")
+        return replace(image, registry=self.host, path=project + image.path)
+
+
+def parse(address: str) -> Mirror:
+    """Parse `[http[s]://][user:password@]host[:port][/path]`. Raises ValueError, without secrets.
+
+    `/v2` is appended to a path that lacks this component.
+    """
+    scheme, _, rest = address.rpartition("://")
+    if scheme not in ("", "http", "https"):
+        raise ValueError("the scheme must be http or https")
+    authority, _, path_and_query = rest.partition("/")
+    user_info, _, host = authority.rpartition("@")
+    user, _, password = user_info.partition(":")
+    path, _, query = path_and_query.partition("?")
+    if not host:
+        raise ValueError("the mirror has no host")
+    if "@" in path_and_query:
+        raise ValueError('write "/" in a password as %2F')
+    if query not in ("", OVERRIDE_PATH) or "#" in path:
+        raise ValueError(f"only ?{OVERRIDE_PATH} may follow the path")
+    components = [component for component in path.split("/") if component]
+    if API_VERSION not in components and not query:
+        components.append(API_VERSION)
+    return Mirror(
+        host=host,
+        api_root="".join(f"/{component}" for component in components),
+        allows_http=scheme == "http",
+        user=unquote(user),
+        password=unquote(password),
+    )
+
+
+def mirrors_of(registry: str, addresses: Iterable[tuple[str, str]]) -> list[Mirror]:
+    """Return a registry's mirrors among (registry, address) pairs, or else those of `*`."""
+    pairs = list(addresses)
+    own = [address for name, address in pairs if name == registry]
+    fallback = [address for name, address in pairs if name == ANY_REGISTRY]
+    return [parse(address) for address in own or fallback]
+
+
+def without_login(text: str) -> str:
+    """Return an address, or any text around one, from after its user and password."""
+    return text.rpartition("@")[2]

@@ -1,0 +1,111 @@
+"""kind's containerdConfigPatches: the mirrors, logins and insecure registries in them.
+
+Source: containerd, docs/cri/registry.md.
+"""
+
+import json
+import tomllib
+from collections.abc import Iterator, Sequence
+from dataclasses import field
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from pybernetes.cluster.spec import KIND_LOGINS, ClusterSpec
+from pybernetes.engine.core import mirrors
+from pybernetes.engine.core.references import HUB
+from pybernetes.linux.files import replace_file
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
+
+AUTH_FIELDS = ("username", "password", "auth", "identitytoken")
+"""Docker's config.json has the same ones."""
+
+
+@dataclass(slots=True)
+class Registries:
+    """What the patches of a config set."""
+
+    mirrors: list[str] = field(default_factory=list)
+    """Values of the node agent's --registry-mirrors."""
+    insecure: list[str] = field(default_factory=list)
+    auths: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
+    """The logins by host, as in Docker's config.json."""
+    ignored: list[str] = field(default_factory=list)
+    """The paths of all other fields."""
+
+
+def parse(patches: Sequence[str]) -> Registries:
+    """Parse the patches. Raises ValueError, with a message that quotes no secret."""
+    registries = Registries()
+    for patch in patches:
+        for path, value in _leaves(tomllib.loads(patch)):
+            match path[2:], value:
+                case ("registry", "mirrors", registry, "endpoint"), list():
+                    for endpoint in value:
+                        _add_mirror(registries, registry, str(endpoint))
+                case ("registry", "configs", host, "tls", "insecure_skip_verify"), bool():
+                    if value:
+                        registries.insecure.append(host)
+                case ("registry", "configs", host, "auth", name), str() if name in AUTH_FIELDS:
+                    registries.auths.setdefault(_login_scope(host), {})[name] = value
+                case _:
+                    registries.ignored.append(".".join(path))
+    return registries
+
+
+def _add_mirror(registries: Registries, registry: str, endpoint: str) -> None:
+    """Add an endpoint. Its path, if it has one, is the API's root as it stands."""
+    try:
+        mirror = mirrors.parse(endpoint)
+        url = urlsplit(endpoint if "://" in endpoint else f"//{endpoint}")
+    except ValueError as error:
+        raise ValueError(f"the mirror {mirrors.without_login(endpoint)}: {error}") from None
+    path = url.path.rstrip("/")
+    if path in ("", f"/{mirrors.API_VERSION}"):
+        address = url.netloc
+    elif path == mirror.api_root:
+        address = url.netloc + path
+    else:
+        address = f"{url.netloc}{path}?{mirrors.OVERRIDE_PATH}"
+    registries.mirrors.append(f"{registry}={address}")
+    if mirror.allows_http:
+        registries.insecure.append(mirror.host)
+
+
+def _login_scope(host: str) -> str:
+    """Return Docker's name for a host; containerd knows Docker Hub by the host of its API."""
+    return HUB if host == f"registry-1.{HUB}" else host
+
+
+def _leaves(tree: Any, *path: str) -> Iterator[tuple[tuple[str, ...], Any]]:
+    if isinstance(tree, dict):
+        for key, value in tree.items():
+            yield from _leaves(value, *path, key)
+    else:
+        yield path, tree
+
+
+def save_logins(patches: Sequence[str], data_dir: Path) -> dict[str, str]:
+    """Write the logins to a private file; return the fields of ClusterSpec that refer to it."""
+    auths = parse(patches).auths
+    if not auths:
+        return {}
+    path = data_dir / KIND_LOGINS
+    replace_file(path, json.dumps({"auths": auths}).encode())
+    return {"docker_login": str(path)}
+
+
+def runtime_warnings(spec: ClusterSpec) -> list[str]:
+    """Return a warning if the runtime of a started cluster does not use its registry settings."""
+    if not any(spec.kind_nodes[0]["registries"]):
+        return []
+    choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
+    runtime = choice.runtime if choice else spec.runtime
+    if runtime not in ("docker", "cri"):
+        return []
+    return [
+        f"containerdConfigPatches: mirrors and insecure_skip_verify are ignored: the {runtime}"
+        " runtime pulls with its engine's own settings. To use them, create the cluster with"
+        " PYBERNETES_KIND_RUNTIME=process"
+    ]
