@@ -195,6 +195,12 @@ REQUIREMENTS = {
         implies=("containerd", "ip", "namespaces"),
         required_in_ci=bool(BUILDKIT),
     ),
+    "recent-docker": Requirement(
+        advice="run `tools/fetch-buildkit.sh DIRECTORY`, and set BUILDKIT to it",
+        check=lambda: bool(BUILDKIT) and os.path.exists(f"{BUILDKIT}/usr/bin/containerd"),
+        implies=("dockerd", "iptables", "systemd"),  # the host's Docker brings runc
+        required_in_ci=False,
+    ),
     "coredns": Requirement(advice="install coredns", required_in_ci=False),
     "docker-compose": Requirement(advice="install Docker Compose 2", required_in_ci=False),
     "minio": Requirement(advice="install minio-server", required_in_ci=False),

@@ -1,0 +1,196 @@
+"""Pods on a Docker Engine with today's defaults: after `up`, and as kind-action's default."""
+
+import json
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.image_layers import busybox, image
+from tests.support.image_registry import ImageRegistry
+from tests.support.local_cluster import PYBERNETES
+from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive, load_busybox
+from tests.support.machines.lab import Lab, Machine
+from tests.support.machines.recent_docker import OPEN_FILES_MAX, start_docker
+from tests.support.machines.systemd_machine import SystemdMachine
+from tests.support.paths import ROOT
+from tests.support.waiting import until
+
+from ..node.test_rootless_runtime import NOBODY, as_non_root
+
+pytestmark = [pytest.mark.timeout(600), pytest.mark.needs("recent-docker")]
+
+DOCKERFILE = f"""FROM {IMAGE}
+HEALTHCHECK --interval=1s CMD ["true"]
+CMD ["httpd", "-f"]
+"""
+NO_GRACE = '--overrides={"spec": {"terminationGracePeriodSeconds": 0}}'
+ACTION_DIRECTORY = ROOT / "kind-action"
+ALLOW_SUDO = """
+echo 'nobody ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers
+sed -i '/^root:/s|:/root:|:/run/root:|' /etc/passwd
+mkdir /run/root
+echo "127.0.0.1 $HOSTNAME" >>/etc/hosts
+chown nobody /run/docker.sock
+"""
+KIND_CONFIG = """
+kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+containerdConfigPatches:
+- |
+  [plugins."io.containerd.grpc.v1.cri".registry]
+  mirrors."localhost:1".endpoint = ["http://127.0.0.1:2"]
+  configs."{registry}".auth = {{username = "jo", password = "secret"}}
+"""
+
+
+@pytest.fixture
+def machine(lab: Lab) -> SystemdMachine:
+    machine = lab.add_with_systemd("one")
+    start_docker(machine)
+    return machine
+
+
+@pytest.fixture
+def registry(machine: Machine) -> Iterator[ImageRegistry]:
+    with machine.call(ImageRegistry) as server:
+        yield server
+
+
+def run_pod(machine: Machine, name: str, image_name: str) -> set[str]:
+    """Run a pod until it is Ready; return the reasons of its events."""
+    machine.kubectl("run", name, f"--image={image_name}", NO_GRACE)
+    machine.kubectl("wait", f"pod/{name}", "--for=condition=Ready", READY_TIMEOUT)
+    until(lambda: "Started" in event_reasons(machine, name))
+    return event_reasons(machine, name)
+
+
+def event_reasons(machine: Machine, pod: str) -> set[str]:
+    events = machine.kubectl_json("get", "events", f"--field-selector=involvedObject.name={pod}")
+    return {event["reason"] for event in events["items"]}
+
+
+@pytest.mark.core
+def test_built_and_loaded_images_are_not_pulled_even_after_a_restart(
+    machine: SystemdMachine, registry: ImageRegistry
+) -> None:
+    machine.pybernetes("up", "--nodes=1")
+    load_busybox(machine)
+    context = machine.directory / "shop"
+    context.mkdir()
+    (context / "Dockerfile").write_text(DOCKERFILE)
+    name = f"{registry.host}/shop"
+    machine.pybernetes("build", "-t", name, context)
+    assert machine.run("docker", "image", "inspect", "--format={{len .RepoDigests}}", name) == "1\n"
+    assert "Pulling" not in run_pod(machine, "built", name)
+
+    # Open files, HEALTHCHECK, and the network.
+    limits = "grep 'open files' /proc/1/limits /proc/self/limits"
+    for line in machine.kubectl("exec", "built", "--", "sh", "-c", limits).splitlines():
+        assert line.split()[3:5] == [str(OPEN_FILES_MAX)] * 2
+    assert "health" not in machine.run("docker", "ps", "--format={{.Status}}")
+    machine.kubectl("expose", "pod/built", "--port=80")
+    fetch = ("kubectl", "exec", "built", "--", "timeout", "10", "wget", "-qO-", "built")
+    until(lambda: "404 Not Found" in machine.attempt(*fetch).stderr)
+
+    # The node waits for Docker, and says so once for each cause.
+    machine.systemctl("stop", "docker")
+    machine.kubectl("wait", "nodes", "--all", "--for=condition=Ready=false", READY_TIMEOUT)
+    start_docker(machine)
+    machine.kubectl("wait", "nodes", "--all", "--for=condition=Ready", READY_TIMEOUT)
+    lines = (machine.data_dir / "logs/node-1.log").read_text().splitlines()
+    causes = [line.partition("why=")[2] for line in lines if "stream interrupted" in line]
+    assert len(causes) == len(set(causes)) > 0
+
+    machine.pybernetes("down")
+    machine.pybernetes("up")
+    assert "Pulling" not in run_pod(machine, "restarted", name)
+    assert registry.requests == []
+
+    # Once the name is the registry's again, `Always` asks the registry.
+    registry.add("shop:latest", image(busybox(), Env=["PATH=/bin"], Cmd=["sleep", "600"]))
+    machine.run("docker", "pull", name)
+    assert "Pulling" in run_pod(machine, "pulled", name)
+
+
+class Runner:
+    """A runner's user with sudo and Docker, for whom the action has installed Pybernetes."""
+
+    def __init__(self, machine: SystemdMachine, home: Path) -> None:
+        self.machine = machine
+        self.home = home
+        self._action = yaml.safe_load((ACTION_DIRECTORY / "action.yml").read_text())
+        programs = home / "pybernetes/bin"
+        programs.mkdir(parents=True)
+        (programs / "pybernetes").symlink_to(PYBERNETES)
+        (home / "pybernetes/venv").symlink_to(sys.prefix)
+        for directory in (home, programs.parent, programs):
+            os.chown(directory, NOBODY, NOBODY)
+        machine.run("bash", "-ec", ALLOW_SUDO)
+        # sudo resets the PATH, and a runner's only client is the recent one.
+        recent_client = shutil.which("docker", path=machine.env["PATH"])
+        machine.run("mount", "--bind", str(recent_client), str(shutil.which("docker")))
+        machine.kubeconfig = home / ".kube/config"
+        machine.env |= {
+            "PATH": f"{programs}:{machine.env['PATH']}",
+            "HOME": str(home),
+            "RUNNER_TEMP": str(home),
+            "PYBERNETES_DATA_DIR": "",
+            "XDG_STATE_HOME": "",
+            **{f"GITHUB_{name}": str(home / name) for name in ("PATH", "STATE", "OUTPUT")},
+        }
+
+    def action(self, entry: str, **inputs: str) -> str:
+        defaults = {name: each.get("default", "") for name, each in self._action["inputs"].items()}
+        env = {f"INPUT_{name.upper()}": value for name, value in (defaults | inputs).items()}
+        if entry == "post":
+            for line in (self.home / "STATE").read_text().splitlines():
+                name, _, value = line.partition("=")
+                env[f"STATE_{name}"] = value
+        return self.step("node", ACTION_DIRECTORY / self._action["runs"][entry], env=env)
+
+    def step(self, *command: str | Path, env: dict[str, str] | None = None) -> str:
+        in_home = ("env", f"--chdir={self.home}")
+        return self.machine.run(*as_non_root(), *in_home, *command, env=env, timeout_s=200)
+
+
+@pytest.fixture
+def runner(machine: SystemdMachine) -> Iterator[Runner]:
+    with tempfile.TemporaryDirectory(dir="/tmp") as home:
+        yield Runner(machine, Path(home))
+
+
+@pytest.mark.needs("sudo", "setpriv", "node")
+def test_the_action_chooses_docker_and_warns_that_mirrors_do_not_apply(
+    runner: Runner, registry: ImageRegistry
+) -> None:
+    machine = runner.machine
+    (runner.home / "kind.yaml").write_text(KIND_CONFIG.format(registry=registry.host))
+    (runner.home / "image.tar").write_bytes(busybox_archive())
+    client = json.loads(machine.run("kubectl", "version", "--client", "-o=json"))["clientVersion"]
+    output = runner.action("main", config="kind.yaml", kubectl_version=client["gitVersion"])
+    assert "::warning::containerdConfigPatches: mirrors and insecure_skip_verify are" in output
+    (node,) = machine.kubectl_json("get", "nodes")["items"]
+    assert node["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("docker://")
+
+    runner.step("docker", "load", "--input=image.tar")
+    container = runner.step("docker", "create", IMAGE, "httpd", "-f").strip()
+    runner.step("docker", "commit", container, "localhost:1/shop")
+    runner.step("docker", "rm", container)
+    runner.step("kind", "load", "docker-image", "localhost:1/shop", "--name=chart-testing")
+    assert "Pulling" not in run_pod(machine, "loaded", "localhost:1/shop")
+
+    registry.logins = {"jo:secret"}
+    private = registry.add("app:1", image(busybox(), Env=["PATH=/bin"], Cmd=["sleep", "600"]))
+    assert "Pulling" in run_pod(machine, "private", private)
+
+    machine.kubectl("run", "mirrored", "--image=localhost:1/missing:1", NO_GRACE)
+    until(lambda: "RegistryMirrorIgnored" in event_reasons(machine, "mirrored"))
+
+    runner.action("post")
+    assert machine.run("docker", "ps", "--all", "--quiet") == ""
