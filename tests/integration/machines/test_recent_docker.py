@@ -97,6 +97,7 @@ def test_built_and_loaded_images_are_not_pulled_even_after_a_restart(
     machine.kubectl("expose", "pod/built", "--port=80")
     fetch = ("kubectl", "exec", "built", "--", "timeout", "10", "wget", "-qO-", "built")
     until(lambda: "404 Not Found" in machine.attempt(*fetch).stderr)
+    machine.kubectl("delete", "pod/built")  # Docker would wait for it to stop
 
     # The node waits for Docker, and says so once for each cause.
     machine.systemctl("stop", "docker")
@@ -113,9 +114,13 @@ def test_built_and_loaded_images_are_not_pulled_even_after_a_restart(
     assert registry.requests == []
 
     # Once the name is the registry's again, `Always` asks the registry.
-    registry.add("shop:latest", image(busybox(), Env=["PATH=/bin"], Cmd=["sleep", "600"]))
+    pushed = image(busybox(), Env=["PATH=/bin"], Cmd=["sleep", "600"], User="7")
+    registry.add("shop:latest", pushed)
     machine.run("docker", "pull", name)
     assert "Pulling" in run_pod(machine, "pulled", name)
+    # Docker 28 reports no USER for this image, since a loaded one had its layer already.
+    assert machine.kubectl("exec", "pulled", "--", "id", "-u") == "7\n"
+    assert machine.run("docker", "ps", "--quiet", "--filter=status=created") == ""
 
 
 class Runner:

@@ -10,11 +10,13 @@ from pathlib import Path
 import pytest
 
 from pybernetes.engine.core.logins import Login
+from pybernetes.engine.core.references import parse
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.core.images.garbage import Policy, removable
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.pods.security import Security
+from pybernetes.services.nodeagent.runtime.docker import loaded
 from pybernetes.services.nodeagent.runtime.docker.engine import connect
 from pybernetes.services.nodeagent.runtime.docker.images import DockerImages
 from pybernetes.services.nodeagent.runtime.protocol import (
@@ -27,7 +29,7 @@ from tests.support.image_layers import Entry, busybox, image, layer
 from tests.support.image_registry import ImageRegistry
 from tests.support.local_containerd import PAUSE
 from tests.support.requirements import require_runtime
-from tests.support.runtime_bench import WITHIN_S, Bench, running
+from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench, running
 
 
 @pytest.fixture(params=[pytest.param("docker", marks=pytest.mark.docker), "cri"])
@@ -65,6 +67,11 @@ async def test_shared_pid_namespace_reaps_zombies(bench: Bench) -> None:
 
 
 async def test_loaded_image_is_not_pulled(bench: Bench) -> None:
+    if bench.kind == "docker":
+        async with connect() as docker:
+            details = await docker.images.inspect(IMAGE)
+        if details["RepoDigests"]:  # as in the containerd image store, where it takes `load`
+            loaded.record(bench.node.data_dir / "images", parse(IMAGE), details["Id"])
     await bench.sandbox()
     assert await bench.run("echo hello", pull_policy="Always") == ["hello"]
 

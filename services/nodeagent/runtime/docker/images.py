@@ -1,5 +1,6 @@
 """Finds, lists and pulls Docker images."""
 
+import asyncio
 import base64
 import platform
 from collections.abc import Sequence
@@ -15,12 +16,13 @@ from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import parse
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
-from pybernetes.uninterrupted import in_thread
+from pybernetes.uninterrupted import finish, in_thread
 
 from ...core.pods.observed import Image
 from ..protocol import ContainerConfig, StartError
 from ..pulling import reference_of
 from . import loaded, pause
+from .containers import CREATE_TIMEOUT_S
 from .engine import BAD_REQUEST, CONFLICT, NOT_FOUND, Docker, DockerError
 
 PULL_TIMEOUT = aiohttp.ClientTimeout(total=None, sock_read=300.0)
@@ -41,6 +43,8 @@ class DockerImages:
         self._image_store = image_store
         self._pullable: dict[str, str] = {}
         """Cached `imageID` values for container statuses, by the immutable image ID."""
+        self._users: dict[str, str] = {}
+        """Cached users of the images that Docker describes incompletely, by image ID."""
 
     async def list(self) -> list[Image]:
         return [_image(each) for each in await self._docker.images.list()]
@@ -69,13 +73,39 @@ class DockerImages:
 
     async def _inspect(self, name: str) -> Image | None:
         try:
-            return _image(await self._docker.images.inspect(name))
+            details = await self._docker.images.inspect(name)
+            image = _image(details)
+            if details.get("Os"):
+                return image
+            return replace(image, user=await self._user_of_incomplete(image.id))
         except DockerError as error:
             if error.status == BAD_REQUEST:
                 raise StartError("InvalidImageName", error.message) from error
             if error.status != NOT_FOUND:
                 raise
         return None
+
+    async def _user_of_incomplete(self, id: str) -> str:
+        """Return the `USER` of an image for which Docker reports an empty configuration.
+
+        The containerd image store does that if a pull has skipped a layer that it had unpacked
+        from another blob. A container still gets the image's configuration.
+        """
+        if id not in self._users:
+            self._users[id] = await finish(self._read_user_from_container(id))
+        return self._users[id]
+
+    async def _read_user_from_container(self, id: str) -> str:
+        try:
+            async with asyncio.timeout(CREATE_TIMEOUT_S):
+                container = await self._docker.containers.create({"Image": id, "Cmd": ["none"]})
+                try:
+                    return str((await container.show())["Config"]["User"])
+                finally:
+                    await container.delete(v=True)
+        except DockerError as error:
+            text = f"cannot read the configuration of image {id}: {error.message}"
+            raise StartError("ImageInspectError", text) from error
 
     async def pull_image(self, config: ContainerConfig, logins: Sequence[Login] = ()) -> Image:
         """Pull a container's image. Raises StartError with the engine's error."""
