@@ -157,7 +157,9 @@ async def test_containers_are_stopped_when_their_sandbox_dies(
     uid = str(uuid.uuid4())
     await start_pod(runtime, uid, f"{NETWORK}.1.2")
     async with aiodocker.Docker() as engine:
-        await engine.containers.container(f"{config.node_name}-{uid}").kill()
+        pause_container = engine.containers.container(f"{config.node_name}-{uid}")
+        await pause_container.kill()
+        await pause_container.show()  # Docker 28 updates its list after `kill` has returned
     assert (await runtime.inspect(uid)).sandbox is None
     await sandbox(runtime, uid, f"{NETWORK}.1.2")
     state = await runtime.inspect(uid)
