@@ -1,6 +1,6 @@
 """The mirrors of a registry, and where a mirror serves an image. Pure.
 
-Source: containerd, docs/hosts.md, and registryEndpoints of its CRI plugin.
+Source: containerd, its manual on hosts.toml, and registryEndpoints of its CRI plugin.
 """
 
 from collections.abc import Iterable

@@ -1,6 +1,6 @@
 """kind's containerdConfigPatches: the mirrors, logins and insecure registries in them.
 
-Source: containerd, docs/cri/registry.md.
+Source: containerd, registryHosts of its CRI plugin.
 """
 
 import json

@@ -23,7 +23,7 @@ from tests.support.waiting import until
 
 from ..node.test_rootless_runtime import NOBODY, as_non_root
 
-pytestmark = [pytest.mark.timeout(600), pytest.mark.needs("recent-docker")]
+pytestmark = [pytest.mark.timeout(600), pytest.mark.needs("recent-docker", "busybox")]
 
 DOCKERFILE = f"""FROM {IMAGE}
 HEALTHCHECK --interval=1s CMD ["true"]
