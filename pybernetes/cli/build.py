@@ -73,7 +73,7 @@ def _build(arguments: argparse.Namespace) -> int:
         run_build(arguments, lambda job: build_for_cluster(job, spec))
     else:
         run_build(arguments, build_for_user)
-        if not arguments.quiet:
+        if not docker_flags.is_quiet(arguments):
             _report("No cluster has it yet: use `pybernetes load` or `kind load docker-image`.")
     return 0
 
@@ -103,14 +103,14 @@ def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str])
     try:
         request = _request(arguments, context, file)
         signal.signal(signal.SIGTERM, _interrupt)
-        with _output(is_quiet=arguments.quiet) as report:
+        with _output(is_quiet=docker_flags.is_quiet(arguments)) as report:
             job = BuildJob(request=request, names=names, always_pull=arguments.pull, report=report)
             image_id = build(job)
     except BuildError as error:
         raise ClusterError(f"{file}{f':{error.line}' if error.line else ''}: {error}") from error
     if id_file:
         id_file.write_text(image_id)
-    if arguments.quiet:
+    if docker_flags.is_quiet(arguments):
         print(image_id)
     else:
         built = ", ".join(names) or archive_path(arguments)

@@ -1,43 +1,62 @@
 """The flags of `docker build` that cannot change an image, so that Makefiles can call `build`."""
 
 import argparse
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from .arguments import Add
 
+NO_LIMITS: Final = "RUN has no resource limits"
 NO_EFFECT: Final = {
     "--builder": "there is only one builder",
     "--cache-from": "only the local build cache is read",
     "--cache-to": "only the local build cache is written",
-    "--cpu-period": "RUN has no resource limits",
-    "--cpu-quota": "RUN has no resource limits",
-    "--cpu-shares": "RUN has no resource limits",
-    "--cpuset-cpus": "RUN has no resource limits",
-    "--memory": "RUN has no resource limits",
-    "--memory-swap": "RUN has no resource limits",
+    "--cpu-period": NO_LIMITS,
+    "--cpu-quota": NO_LIMITS,
+    "--cpu-shares": NO_LIMITS,
+    "--cpuset-cpus": NO_LIMITS,
+    "--memory": NO_LIMITS,
+    "-m": NO_LIMITS,
+    "--memory-swap": NO_LIMITS,
     "--ssh": "a RUN that mounts an SSH agent is refused",
 }
 """The flags that are accepted with a warning, and the reason that it gives. Each takes a value."""
+SWITCHES: Final = ("--compress", "--force-rm", "--load", "--no-cache", "--pull", "--quiet", "--rm")
+
+
+def translate(words: Sequence[str]) -> list[str]:
+    """Return a command line without the spellings of Docker that argparse cannot express."""
+    if list(words[:2]) == ["buildx", "build"]:
+        words = words[1:]
+    translated = []
+    for word in words:
+        flag, _, value = word.partition("=")
+        if flag not in SWITCHES or value not in ("true", "false"):
+            translated.append(word)
+        elif value == "true":
+            translated.append(flag)
+    return translated
 
 
 def add_flags(add: Add) -> None:
     """Add the flags, which `--help` does not list."""
     hidden = argparse.SUPPRESS
     # Every build does what these ask for.
-    add("--rm", "--rm=true", "--force-rm", "--force-rm=true", action="store_true", help=hidden)
-    add("--load", "--load=true", action="store_true", help=hidden)
-    add("--progress", choices=("auto", "plain", "tty"), help=hidden)  # the output is always plain
-    add("--compress", action="store_true", help=hidden)  # the context is sent nowhere
+    add("--load", action="store_true", help=hidden)
+    add("--rm", "--force-rm", action="store_true", help=hidden)
     add("--network", choices=("default", "host"), help=hidden)
     add("--provenance", choices=("false",), help=hidden)
     add("--sbom", choices=("false",), help=hidden)
-    # Go's spelling of a switch with a value, which argparse refuses.
-    for flag, dest in (("--no-cache", "no_cache"), ("--pull", "pull")):
-        add(f"{flag}=true", dest=dest, action="store_true", help=hidden)
-        add(f"{flag}=false", dest=dest, action="store_false", default=False, help=hidden)
+
+    add("--compress", action="store_true", help=hidden)  # the context is sent nowhere
+    add("--progress", choices=("auto", "plain", "tty", "quiet"), help=hidden)
     for flag in NO_EFFECT:
         add(flag, dest=flag, help=hidden)
+
+
+def is_quiet(arguments: argparse.Namespace) -> bool:
+    """Return whether a build prints only the image's ID."""
+    return bool(arguments.quiet or arguments.progress == "quiet")
 
 
 def warnings(arguments: argparse.Namespace) -> Iterator[str]:

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from pybernetes.operations.table import table
 
-from .arguments import Commands, data_dir, has_selection, own_clusters, selected_or_none
+from .arguments import Commands, data_dir, existing, has_selection, own_clusters, selected_or_none
 
 if TYPE_CHECKING:
-    from pybernetes.engine.images.store import ImageEntry
+    from pybernetes.engine.images.store import ImageEntry, Store
     from pybernetes.operations.stored_images import Stores
 
 
@@ -48,16 +48,25 @@ def _images(arguments: argparse.Namespace) -> int:
             f" {_size(space.build_cache_bytes)} more for the build cache",
             file=sys.stderr,
         )
+    if stores.cluster_note:
+        print(f"Note: {stores.cluster_note}.", file=sys.stderr)
     if stores.user:
-        size = _size(space_of(stores.user).own_bytes)
-        title = f"Built without a cluster ({size}); `pybernetes load NAME` gives one to the nodes:"
-        print(f"\n{title}" if stores.cluster else title, file=sys.stderr)
-        _print_table(stores.user.images())
+        print_user_images(stores.user, with_header=stores.cluster is None)
     if not (stores.cluster or stores.user):
         _print_table(())
         note = f"There is no cluster in {data_dir(arguments)}, and no image was built without one."
         print(note + own_clusters(arguments, ["images"]), file=sys.stderr)
     return 0
+
+
+def print_user_images(store: "Store", *, with_header: bool) -> None:
+    """List the images that were built without a cluster."""
+    from pybernetes.operations.stored_images import space_of
+
+    size = _size(space_of(store).own_bytes)
+    title = f"Built without a cluster ({size}); `pybernetes load NAME` gives one to the nodes:"
+    print(title, file=sys.stderr)
+    _print_table(store.images(), with_header=with_header)
 
 
 def _open_stores(arguments: argparse.Namespace) -> "Stores":
@@ -67,13 +76,17 @@ def _open_stores(arguments: argparse.Namespace) -> "Stores":
     return open_stores(selected_or_none(arguments), with_user=not has_selection(arguments))
 
 
-def _print_table(entries: Iterable["ImageEntry"]) -> None:
+def _print_table(entries: Iterable["ImageEntry"], *, with_header: bool = True) -> None:
     rows = [
         (name, entry.image.id[7:19], _size(entry.image.size_bytes))
         for entry in entries
         for name in [name for name in entry.names if "@" not in name] or entry.names or ("-",)
     ]
-    print(*table(("NAME", "ID", "SIZE"), sorted(rows)), sep="\n", flush=True)
+    header, *lines = table(("NAME", "ID", "SIZE"), sorted(rows))
+    if with_header:
+        print(header)
+    for line in lines:
+        print(line)
 
 
 def _remove(arguments: argparse.Namespace) -> int:
@@ -85,14 +98,21 @@ def _remove(arguments: argparse.Namespace) -> int:
 
 
 def _prune(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.stored_images import prune_images, remove_user_images
+    from pybernetes.operations.stored_images import prune_images
 
-    spec = selected_or_none(arguments)
+    spec = existing(arguments) if arguments.all else selected_or_none(arguments)
+    prune_user_images(arguments)
+    print(f"Freed {_size(prune_images(spec, with_names=arguments.all))}")
+    return 0
+
+
+def prune_user_images(arguments: argparse.Namespace) -> None:
+    """Remove the images that were built without a cluster, unless a flag selects one."""
+    from pybernetes.operations.stored_images import remove_user_images
+
     if not has_selection(arguments):
         for name in remove_user_images():
             print(f"Removed {name}")
-    print(f"Freed {_size(prune_images(spec, with_names=arguments.all))}")
-    return 0
 
 
 def _size(size_bytes: int) -> str:

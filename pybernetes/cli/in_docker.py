@@ -6,7 +6,8 @@ import os
 import shutil
 import signal
 import tarfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -22,8 +23,8 @@ from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
 from pybernetes.operations.purge import purge
 
-from . import backup, build, in_docker_up, logs
-from .arguments import data_dir, existing, without_selection
+from . import backup, build, docker_flags, images, in_docker_up, logs
+from .arguments import data_dir, existing, has_selection, without_selection
 from .load import print_note
 
 ON_HOST = ("env", "kubeconfig", "console")
@@ -146,48 +147,69 @@ def _build(container: Container, arguments: argparse.Namespace, _: list[str]) ->
         build.run_build(
             arguments, lambda job: build_archive(job, spec, archive, is_for_cluster=True)
         )
-        _load(container, argparse.Namespace(sources=[str(archive)], tag=""), [])
+        with container.started(), _in_container(container, str(archive)) as copy:
+            output = "".join(container.lines(["load", copy]))
+    if not docker_flags.is_quiet(arguments):
+        print(output, end="")
     return 0
 
 
 def _images(container: Container, arguments: argparse.Namespace, command: list[str]) -> None:
     _run_in_container(container, arguments, command)
-    if "all" in arguments and IS_LINUX:  # `prune`; the build cache is on the host
-        from pybernetes.operations.stored_images import prune_images
+    if not IS_LINUX:
+        return
+    # The host has the build cache and the user's own images.
+    from pybernetes.operations.stored_images import open_stores, prune_images
 
+    is_prune = "all" in arguments
+    is_remove = "images" in arguments
+    if is_prune:
+        images.prune_user_images(arguments)
         print(f"Freed {prune_images(None, with_names=False) / 1e6:.1f} MB on the host")
+        return
+    is_about_user = not (is_remove or has_selection(arguments))
+    if store := open_stores(None, with_user=is_about_user).user:
+        images.print_user_images(store, with_header=False)
 
 
 def _load(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
     with container.started():
         for source in arguments.sources:
-            path = data_dirs.resolve(source)
-            with path.open("rb") if path.is_file() else TemporaryFile() as archive:
-                if path.is_dir():
-                    with tarfile.open(fileobj=archive, mode="w") as tar:
-                        tar.add(path, ".")
-                elif not path.is_file():
-                    _write_image(source, archive)
-                archive.seek(0)
-                with container.temporary(HOST_FILES + str(path)) as copy:
-                    container.write(str(path), archive)
-                    container.run(["load", f"--as={arguments.tag}", copy])
+            with _in_container(container, source) as copy:
+                container.run(["load", f"--as={arguments.tag}", copy])
 
 
-def _write_image(name: str, archive: IO[bytes]) -> None:
-    """Write an image of the host to a file. Raises ClusterError."""
+@contextmanager
+def _in_container(container: Container, source: str) -> Iterator[str]:
+    """Copy an archive or an image of the host into the container; yield its path there."""
+    path = data_dirs.resolve(source)
+    with path.open("rb") if path.is_file() else TemporaryFile() as archive:
+        if not path.is_file():
+            _write_archive(source, archive)
+        archive.seek(0)
+        with container.temporary(HOST_FILES + str(path)) as copy:
+            container.write(str(path), archive)
+            yield copy
+
+
+def _write_archive(source: str, archive: IO[bytes]) -> None:
+    """Write an image of the host, or a directory with one, to a file. Raises ClusterError."""
+    path = data_dirs.resolve(source)
     if IS_LINUX:  # only there can we build
-        from pybernetes.engine.images.built import BuiltImage
         from pybernetes.operations import local_images
 
-        image = local_images.choose(name, None, print_note)
-        if isinstance(image, BuiltImage):
-            with local_images.saved(image) as path, path.open("rb") as file:
+        is_archive = local_images.is_archive(path)
+        if not is_archive and (image := local_images.choose(source, None, print_note)):
+            with local_images.saved(image) as saved, saved.open("rb") as file:
                 shutil.copyfileobj(file, archive)
             return
-    if not engine.has("image", name):
-        raise ClusterError(f"{name} is neither a file nor an image of Docker")
-    engine.docker("image", "save", "--", name, stdout=archive)
+    if path.is_dir():
+        with tarfile.open(fileobj=archive, mode="w") as tar:
+            tar.add(path, ".")
+    elif engine.has("image", source):
+        engine.docker("image", "save", "--", source, stdout=archive)
+    else:
+        raise ClusterError(f"{source} is neither a file nor an image of Docker")
 
 
 def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:

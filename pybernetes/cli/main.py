@@ -64,8 +64,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     # invoked through a symlink
     if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":
         words = ["kind", *words]
-    if list(words[:2]) == ["buildx", "build"]:  # from a Makefile that takes us for Docker
-        words = words[1:]
+    if words and words[0] in ("build", "buildx"):  # a Makefile may take us for Docker
+        from .docker_flags import translate
+
+        words = translate(words)
     if not words and "_ARGCOMPLETE" in os.environ:  # the user has pressed Tab
         from .completion import complete
 

@@ -21,8 +21,7 @@ from pybernetes.engine.builder.progress import Progress
 from pybernetes.engine.builder.workspace import Request
 from pybernetes.engine.host import container_files, directory_locks
 from pybernetes.engine.host.owner_keeping import OwnerKeeping
-from pybernetes.engine.images import location
-from pybernetes.engine.images.built import BuiltImages
+from pybernetes.engine.images import built, location
 from pybernetes.engine.images.export import export
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.engine.images.store import StoredImage, UnpackingStore
@@ -67,9 +66,10 @@ class _Builder:
             progress=self.progress,
         )
 
-    @property
-    def built_images(self) -> BuiltImages:
-        return BuiltImages(self.store.layers)
+    def record_for_load(self, image: StoredImage) -> None:
+        """Let `load` find an image that was built for a cluster."""
+        layers = self.store.layers
+        built.add_for_cluster(layers, image, self.job.names, user_images=self.sources.user)
 
 
 def build_for_user(job: BuildJob) -> str:
@@ -118,7 +118,7 @@ def build_archive(
 
 async def _build_into_user_store(builder: _Builder) -> str:
     async with builder.build() as image:
-        builder.built_images.add_for_user(image, builder.job.names)
+        built.add_for_user(builder.store.layers, image, builder.job.names)
     return image.id
 
 
@@ -130,7 +130,7 @@ async def _build_into_cluster_store(builder: _Builder) -> str:
         builder.store.layers.flush()
         cluster_store.add(image)
         cluster_store.tag(image, builder.job.names)
-        builder.built_images.add_for_cluster(image, builder.job.names)
+        builder.record_for_load(image)
     cluster_store.flush()
     cluster_store.remove_nameless()
     return image.id
@@ -142,7 +142,7 @@ async def _build_into_file(builder: _Builder, path: Path, is_for_cluster: bool) 
             image_id = await export(builder.store, image, builder.job.names, file)
         warn_of_stand_in_ids(image, builder.store, builder.progress)
         if is_for_cluster:
-            builder.built_images.add_for_cluster(image, builder.job.names)
+            builder.record_for_load(image)
     return image_id
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.builder.bases import ImageSources
-from pybernetes.engine.images.built import BuiltImages
+from pybernetes.engine.images.built import open_user_images
 from pybernetes.engine.images.store import Store
 from pybernetes.services.nodeagent.core.images.sources import mirrors
 
@@ -19,8 +19,7 @@ from . import images
 def open_image_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSources:
     """Return the registries' settings, the user's images and a cluster's. Raises ClusterError."""
     sources = _registry_sources(spec, always_pull=always_pull)
-    if built := BuiltImages.in_shared_store():
-        sources = replace(sources, user=built.of_user)
+    sources = replace(sources, user=open_user_images())
     if spec is None:
         return sources
     runtime = "docker" if data_dirs.is_in_docker(spec.data_dir) else images.runtime_of(spec)

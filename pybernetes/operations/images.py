@@ -49,7 +49,7 @@ def load_image(
     try:
         if may_be_file and _means_archive(source, runtime):
             names = _load_archive(spec, runtime, expand(source), name)
-        elif image := local_images.choose(source, spec, report):
+        elif image := local_images.choose(source, spec, report, is_for_docker=runtime == "docker"):
             names = _load_local_image(spec, runtime, image, name)
         elif may_be_file and expand(source).exists():  # so the error says what it lacks
             names = _load_archive(spec, runtime, expand(source), name)

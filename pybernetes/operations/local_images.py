@@ -1,7 +1,7 @@
 """Finds an image on this machine for `load`: one that we have built, Docker's or Podman's.
 
-If we and an engine both have the name, the image that got it last wins. Among the engines, Docker
-comes first.
+If we and an engine both have the name, the image that got it last wins. Podman is asked only if
+Docker lacks the name, or if the image is for a cluster on Docker.
 """
 
 import json
@@ -12,12 +12,13 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from operator import attrgetter
 from pathlib import Path
+from typing import NamedTuple
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.core import references
 from pybernetes.engine.core.manifests import ImageError
-from pybernetes.engine.images import archives, location, save
-from pybernetes.engine.images.built import BuiltImage, BuiltImages
+from pybernetes.engine.images import archives, built, location, save
+from pybernetes.engine.images.built import BuiltImage
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.primitives.dataclass import dataclass
@@ -26,7 +27,6 @@ ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""
 BUILDER = "`pybernetes build`"
 EPOCH = datetime.fromtimestamp(0, UTC)
-TIME_FORMAT = "%Y-%m-%d %H:%M:%S"
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,41 +59,69 @@ class EngineImage:
 
 
 def choose(
-    name: str, spec: ClusterSpec | None, report: Callable[[str], None]
+    name: str,
+    spec: ClusterSpec | None,
+    report: Callable[[str], None],
+    *,
+    is_for_docker: bool = False,
 ) -> BuiltImage | EngineImage | None:
     """Return the image that a name stands for, and report the choice if there was one.
 
     `spec` is the cluster that will get the image. Raises ClusterError.
     """
-    built = _find_built(name, spec)
-    in_engine = next(filter(None, (find_in_engine(engine, name) for engine in ENGINES)), None)
-    if built is None or in_engine is None:
-        return built or in_engine
-    named_at = in_engine.named_at()
-    ours = f"{BUILDER} ({built.built_at.astimezone():{TIME_FORMAT}})"
-    theirs = f"{in_engine.engine.title()} ({named_at.astimezone():{TIME_FORMAT}})"
-    if named_at > built.built_at:
-        report(f"Taking {name} from {theirs}, not the older one from {ours}.")
-        return in_engine
-    report(f"Taking {name} from {ours}, not the older one from {theirs}.")
-    return built
+    candidates: list[BuiltImage | EngineImage] = []
+    for engine in ENGINES:
+        if in_engine := find_in_engine(engine, name):
+            candidates.append(in_engine)
+            if not is_for_docker:  # otherwise Docker's may be an earlier load of Podman's
+                break
+    try:
+        if built_image := _find_built(name, spec):
+            candidates.append(built_image)
+    except ImageError as error:
+        if not candidates:
+            raise ClusterError(f"{name}: {error}") from error
+        report(f"Warning: {name} from {BUILDER} is not used: {error}.")
+    if len(candidates) <= 1:
+        return next(iter(candidates), None)
+    offers = [_offer(image) for image in candidates]
+    newest, *older = sorted(offers, key=attrgetter("named_at"), reverse=True)
+    report(f"Taking {name} from {newest}, not the older one from {' or '.join(map(str, older))}.")
+    return newest.image
+
+
+class _Offer(NamedTuple):
+    """One of several images with the same name."""
+
+    image: BuiltImage | EngineImage
+    origin: str
+    named_at: datetime
+
+    def __str__(self) -> str:
+        return f"{self.origin} ({self.named_at.astimezone():%Y-%m-%d %H:%M:%S})"
+
+
+def _offer(image: BuiltImage | EngineImage) -> _Offer:
+    if isinstance(image, BuiltImage):
+        return _Offer(image, BUILDER, image.built_at)
+    return _Offer(image, image.engine.title(), image.named_at())
 
 
 def _find_built(name: str, spec: ClusterSpec | None) -> BuiltImage | None:
+    """Return our last build of a name. Raises ImageError if the user's image is damaged."""
     try:
         full_name = str(references.parse(name))
     except ValueError:  # it may be a path, or an ID of an engine
         return None
-    places = [BuiltImages.in_shared_store()]
-    if spec:
-        # Builds for this cluster may have used a layer store of its own.
+    user_images = built.open_user_images()
+    stores = [user_images, built.cluster_builds(user_images.layers)] if user_images else []
+    if spec:  # its builds may have used a layer store of its own
         layer_directory = location.chosen(spec.image_store) or spec.image_store
-        places.append(BuiltImages(LayerStore(layer_directory)))
-    try:
-        found = [place.find(full_name) for place in places if place]
-    except ImageError as error:
-        raise ClusterError(f"{name}: {error}") from error
-    return max(filter(None, found), key=attrgetter("built_at"), default=None)
+        stores.append(built.cluster_builds(LayerStore(layer_directory)))
+    image = built.find(full_name, stores)
+    if image is None and user_images and user_images.has_name(full_name):
+        raise ImageError(built.DAMAGED)
+    return image
 
 
 def find_in_engine(engine: str, name: str) -> EngineImage | None:

@@ -9,8 +9,7 @@ from pathlib import Path
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.builder.cache import BuildCache
 from pybernetes.engine.core.references import parse
-from pybernetes.engine.images import location
-from pybernetes.engine.images.built import BuiltImages
+from pybernetes.engine.images import built, location
 from pybernetes.engine.images.layer_store import BUILDS, LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
 from pybernetes.primitives.dataclass import dataclass
@@ -40,14 +39,21 @@ class Stores:
     cluster: Store | None = None
     user: Store | None = None
     """The images that were built without a cluster; None if there are none."""
+    cluster_note: str = ""
+    """Why the selected cluster's images are not included."""
 
 
 def open_stores(spec: ClusterSpec | None, *, with_user: bool = False) -> Stores:
     """Return a cluster's images, and perhaps the user's. Raises ClusterError."""
     user = _store_of_user() if with_user else None
-    if spec is None or (user and runtime_of(spec) != "process"):
+    if spec is None:
         return Stores(user=user)
-    return Stores(cluster=_store_of(spec), user=user)
+    try:
+        return Stores(cluster=_store_of(spec), user=user)
+    except ClusterError as error:
+        if user is None:
+            raise
+        return Stores(user=user, cluster_note=str(error))
 
 
 def space_of(store: Store) -> Space:
@@ -55,8 +61,8 @@ def space_of(store: Store) -> Space:
     sizes, referenced = store.layers.sizes()
     own = {layer for each in store.images() for layer in each.image.layers}
     mounts = sum(BuildCache(store.layers).mounts.sizes().values())
-    built = store.layers.of_builds() - referenced
-    groups = (own, {*sizes} - referenced - built, built)
+    of_builds = store.layers.of_builds() - referenced
+    groups = (own, {*sizes} - referenced - of_builds, of_builds)
     used, unused, cached = (sum(sizes.get(each, 0) for each in names) for names in groups)
     return Space(store.layers.path, sum(sizes.values()) + mounts, used, unused, cached + mounts)
 
@@ -77,7 +83,8 @@ def remove_images(stores: Stores, references: Sequence[str]) -> Iterator[str]:
             note = "; the image has another name"
         else:
             note = "; the image is freed once no container uses it"
-        yield f"Removed {names[0] if names else entry.image.id[7:19]}{note}"
+        where = " from the images built without a cluster" if store is stores.user else ""
+        yield f"Removed {names[0] if names else entry.image.id[7:19]}{where}{note}"
 
 
 def remove_user_images() -> list[str]:
@@ -85,12 +92,12 @@ def remove_user_images() -> list[str]:
 
     `prune_images` frees their layers, and the clusters that have loaded one keep it.
     """
-    built = BuiltImages.in_shared_store()
-    if built is None:
+    store = built.open_user_images()
+    if store is None:
         return []
-    built.of_user.forget_incomplete()
-    names = [name for entry in built.of_user.images() for name in entry.names]
-    built.of_user.untag(names)
+    store.forget_incomplete()
+    names = [name for entry in store.images() for name in entry.names]
+    store.untag(names)
     return sorted(names)
 
 
@@ -114,12 +121,12 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
         store.remove_nameless()
         for entry in list(store.images()) if with_names else ():
             store.remove(entry.image.id)
-    if built := BuiltImages.in_shared_store():
-        built.of_user.remove_nameless()
+    if user_images := built.open_user_images():
+        user_images.remove_nameless()
     mounts = 0
     for each in stores.values():
         each.sweep(keep_bytes=0)
-        BuiltImages(each).of_clusters.forget_incomplete()
+        built.cluster_builds(each).forget_incomplete()
         mounts += BuildCache(each).mounts.trim(keep_bytes=0)
         BuildCache(each).trim_records(steps_max=0)
     return mounts + sum(
@@ -159,10 +166,8 @@ def _select_among(
 
 
 def _store_of_user() -> Store | None:
-    built = BuiltImages.in_shared_store()
-    if built and any(built.of_user.images()):
-        return built.of_user
-    return None
+    store = built.open_user_images()
+    return store if store and any(store.images()) else None
 
 
 def _store_of(spec: ClusterSpec) -> Store:

@@ -97,7 +97,7 @@ class BaseImages:
         user_store = self._sources.user
         if user_store and (user_image := user_store.find(name)):
             return await self._lock_user_image(user_store, user_image)
-        if user_store and user_store.has_lost(name):
+        if user_store and user_store.has_name(name):
             raise ImageError(DAMAGED)
         for pulled in (self._store.find(name), cluster_image):
             if pulled and await self._lock_unless_outdated(pulled):

@@ -1,31 +1,33 @@
-"""The images that builds have named, in a layer store. `load` can give them to any cluster.
+"""The images that builds have named. `load` can give them to any cluster.
 
-- An image that was built without a cluster belongs to the user. Its layers stay until it is
-  removed, and FROM finds it.
-- An image that was built for a cluster is in that cluster's own store. The record here only lets
-  `load` find it for other clusters. It keeps no layer, so a deleted cluster's images expire.
+They are in two kinds of `Store`, both inside a layer store:
 
-A name is in one of the two places, or in both if it was last built for a cluster.
+- The user's images were built without a cluster. Their layers stay until they are removed, and
+  FROM finds them. Only the shared layer store has these.
+- An image that was built for a cluster is in that cluster's own store. Its record among the
+  cluster builds only lets `load` find it. That keeps no layer, so it expires with the cluster.
+
+A name of the user stays the user's when it is built for a cluster. Otherwise the older image would
+reappear once the newer one has expired.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from operator import attrgetter
-from typing import NamedTuple, Self
+from typing import NamedTuple
 
-from ..core.manifests import ImageError
 from . import location
 from .layer_store import BUILDS, LayerStore
 from .store import Store, StoredImage
 
 DAMAGED = "its layers are damaged; load or build it again"
-CLUSTER_IMAGES_MAX = 200
+CLUSTER_BUILDS_MAX = 200
 """How many images of clusters are remembered; each build reads all their records."""
 
 
 class BuiltImage(NamedTuple):
-    """The image that a name was last built as."""
+    """An image that a build has given a name."""
 
     name: str
     store: Store
@@ -33,47 +35,58 @@ class BuiltImage(NamedTuple):
     built_at: datetime
 
 
-class BuiltImages:
-    """The built images of one layer store."""
-
-    def __init__(self, layers: LayerStore) -> None:
-        self.of_user = Store(layers.path, borrowed_layers=layers)
-        """Only a shared store has these. In a private one, this directory is its cluster's."""
-        self.of_clusters = Store(layers.path / BUILDS / "named", borrowed_layers=layers)
-
-    @classmethod
-    def in_shared_store(cls) -> Self | None:
-        """Return those of the user's image store; None if that does not exist."""
-        directory = location.for_builds()
-        if directory is None or not directory.exists():
-            return None
-        layers = LayerStore(directory)
-        layers.open()  # after a reboot, this discards the layers that were not flushed
-        return cls(layers)
-
-    def add_for_user(self, image: StoredImage, names: Sequence[str]) -> None:
-        """Record an image whose layers are locked; this may be slow."""
-        _add(self.of_user, image, names)
-        self.of_clusters.untag(names)
-        self.of_clusters.remove_nameless()
-
-    def add_for_cluster(self, image: StoredImage, names: Sequence[str]) -> None:
-        """Like `add_for_user`, for an image that a cluster gets."""
-        self.of_clusters.forget_incomplete()
-        newest_first = sorted(self.of_clusters.images(), key=attrgetter("used_at"), reverse=True)
-        for entry in newest_first[CLUSTER_IMAGES_MAX - 1 :]:
-            self.of_clusters.untag(entry.names)
-        _add(self.of_clusters, image, names)
-
-    def find(self, name: str) -> BuiltImage | None:
-        """Return the last build of a fully qualified name. Raises ImageError."""
-        for store in (self.of_clusters, self.of_user):
-            image = store.find(name)
-            if image and image.built_at:
-                return BuiltImage(name, store, image, image.built_at)
-        if self.of_user.has_lost(name):  # an older image of that name must not replace it
-            raise ImageError(DAMAGED)
+def open_user_images() -> Store | None:
+    """Return the user's images; None if the shared layer store does not exist."""
+    directory = location.for_builds()
+    if directory is None or not directory.exists():
         return None
+    layers = LayerStore(directory)
+    layers.open()  # after a reboot, this discards the layers that were not flushed
+    return _user_images(layers)
+
+
+def _user_images(shared_layers: LayerStore) -> Store:
+    return Store(shared_layers.path, borrowed_layers=shared_layers)
+
+
+def cluster_builds(layers: LayerStore) -> Store:
+    """Return the images that were built for the clusters of a layer store."""
+    return Store(layers.path / BUILDS / "named", borrowed_layers=layers)
+
+
+def add_for_user(shared_layers: LayerStore, image: StoredImage, names: Sequence[str]) -> None:
+    """Record an image whose layers are locked; this may be slow."""
+    _add(_user_images(shared_layers), image, names)
+    superseded = cluster_builds(shared_layers)
+    superseded.untag(names)
+    superseded.remove_nameless()
+
+
+def add_for_cluster(
+    layers: LayerStore, image: StoredImage, names: Sequence[str], *, user_images: Store | None
+) -> None:
+    """Like `add_for_user`, for an image that a cluster gets."""
+    names_of_user = []
+    if user_images and user_images.layers.path == layers.path:
+        names_of_user = [name for name in names if user_images.has_name(name)]
+    if names_of_user:
+        add_for_user(layers, image, names_of_user)
+    store = cluster_builds(layers)
+    store.forget_incomplete()
+    newest_first = sorted(store.images(), key=attrgetter("used_at"), reverse=True)
+    for entry in newest_first[CLUSTER_BUILDS_MAX - 1 :]:
+        store.untag(entry.names)
+    _add(store, image, [name for name in names if name not in names_of_user])
+
+
+def find(name: str, stores: Iterable[Store]) -> BuiltImage | None:
+    """Return the last build of a fully qualified name."""
+    builds = []
+    for store in stores:
+        image = store.find(name)
+        if image and image.built_at:
+            builds.append(BuiltImage(name, store, image, image.built_at))
+    return max(builds, key=attrgetter("built_at"), default=None)
 
 
 def _add(store: Store, image: StoredImage, names: Sequence[str]) -> None:

@@ -58,7 +58,7 @@ class StoredImage:
     keys: tuple[str, ...] = ("",)
     """Hashes of the credentials that pulled it; "" means an anonymous pull."""
     built_at: datetime | None = None
-    """When a build last gave it the name by which it was found; only `BuiltImages` has this."""
+    """When a build last gave it the name by which it was found; only `built.py` sets this."""
 
     @property
     def configuration(self) -> Configuration:
@@ -144,9 +144,9 @@ class Store:
         name_record = self._read_name(name)
         return self._read_image(name_record) if name_record else None
 
-    def has_lost(self, name: str) -> bool:
-        """Return whether a name is still recorded although its image has lost a layer."""
-        return self._read_name(name) is not None and self.find(name) is None
+    def has_name(self, name: str) -> bool:
+        """Return whether a name is recorded, even if its image has lost a layer."""
+        return self._read_name(name) is not None
 
     def _read_name(self, name: str) -> _NameRecord | None:
         record = read_record(self._name_path(name))

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.spec import ClusterSpec, save
-from pybernetes.engine.images.built import CLUSTER_IMAGES_MAX, BuiltImages
+from pybernetes.component.clock import SystemClock
+from pybernetes.engine.images import built
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.engine.images.store import Store, StoredImage
 from tests.support.builds import images
@@ -177,7 +178,7 @@ def test_load_delivers_the_last_build_of_a_name_and_no_cluster_loses_an_image(sh
                     assert name not in last_built or name in may_be_gone, (step, result.stderr)
                     assert "is neither a file nor an image" in result.stderr
             case "prune":
-                shell.run("images", "prune")
+                shell.run("images", "prune", *rng.choice([[], [flags[cluster]]]))
                 may_be_gone = set(names)
             case "purge":
                 shell.run("down", "--purge", flags[cluster])
@@ -186,6 +187,18 @@ def test_load_delivers_the_last_build_of_a_name_and_no_cluster_loses_an_image(sh
             case "reboot" if shell.layers.path.exists():
                 (shell.layers.path / "boot").write_text("an earlier boot")
         assert {key: shell.message_in(*key) for key in in_clusters} == in_clusters, step
+
+
+def test_a_name_of_the_user_keeps_its_last_build_when_that_cluster_is_deleted(shell):
+    shell.build("older")
+    first = shell.cluster("first")
+    second = shell.cluster("second")
+    shell.build("newer", first)
+    shell.run("down", "--purge", first)
+    shell.run("images", "prune", second)
+    assert "there is no cluster" in shell.attempt("images", "prune", "--all").stderr
+    shell.run("load", second, "shop:dev")
+    assert shell.message_in("second") == "newer"
 
 
 def test_as_names_a_built_image(shell):
@@ -227,10 +240,11 @@ def test_images_and_remove_cover_the_default_cluster_and_the_user(shell):
     shell.build("own")
     shell.cluster("data")
     shell.build("of the cluster")
-    assert shell.listed() == ["NAME", SHOP, "NAME", SHOP]
+    assert shell.listed() == ["NAME", SHOP, SHOP]
     shell.run("images", "remove", "shop:dev")
-    assert shell.listed() == ["NAME", "NAME", SHOP]
-    shell.run("images", "remove", "shop:dev")
+    assert shell.listed() == ["NAME", SHOP]
+    removed = shell.run("images", "remove", "shop:dev").stdout
+    assert removed == f"Removed {SHOP} from the images built without a cluster\n"
     assert shell.listed() == ["NAME"]
 
 
@@ -246,12 +260,13 @@ def test_a_damaged_image_is_neither_loaded_nor_replaced_by_a_pull(shell):
 
 
 def test_only_the_newest_images_of_clusters_are_remembered(tmp_path):
-    built = BuiltImages(LayerStore(tmp_path))
-    for number in range(CLUSTER_IMAGES_MAX + 1):
+    layers = LayerStore(tmp_path)
+    for number in range(built.CLUSTER_BUILDS_MAX + 1):
         image = StoredImage(id=f"sha256:{number:064}", layers=(), size_bytes=0, document={})
-        built.add_for_cluster(image, [f"shop:{number}"])
-    assert len(list(built.of_clusters.images())) == CLUSTER_IMAGES_MAX
-    assert built.find("shop:0") is None
+        built.add_for_cluster(layers, image, [f"shop:{number}"], user_images=None)
+    store = built.cluster_builds(layers)
+    assert len(list(store.images())) == built.CLUSTER_BUILDS_MAX
+    assert built.find("shop:0", [store]) is None
 
 
 @pytest.mark.docker
@@ -297,10 +312,19 @@ def test_docker_and_containerd_get_an_image_of_the_user(runtime, shell, request)
 
 PODMAN = """#!/bin/sh
 case "$2" in
-    inspect) [ "$4" = shop:dev ] ;;
+    inspect) [ "$4" = {name} ] && echo '[{{"Created": "{now}"}}]' ;;
     save) cp "$(dirname "$0")/podman.tar" "$4" ;;
 esac
 """
+
+
+def use_podman(shell, name, message):
+    """Put a stand-in for Podman on the PATH, which has just built an image."""
+    (shell.home / "podman").write_text(PODMAN.format(name=name, now=SystemClock().now()))
+    (shell.home / "podman").chmod(0o755)
+    image = archive(f"localhost/{name}", layer(Entry("message", message)))
+    (shell.home / "podman.tar").write_bytes(image)
+    shell.env["PATH"] = f"{shell.home}:{shell.env['PATH']}"
 
 
 @pytest.mark.parametrize("runtime", ["process", "cri"])
@@ -308,17 +332,36 @@ def test_podmans_image_also_gets_the_name_that_the_user_typed(runtime, shell, re
     require_runtime(runtime)
     socket = request.getfixturevalue("containerd") if runtime == "cri" else ""
     cluster = shell.cluster("cluster", runtime=runtime, cri_socket=socket)
-    (shell.home / "podman").write_text(PODMAN)
-    (shell.home / "podman").chmod(0o755)
-    (shell.home / "podman.tar").write_bytes(
-        archive("localhost/shop:dev", layer(Entry("message", b"Podman's")))
-    )
-    shell.env["PATH"] = f"{shell.home}:{shell.env['PATH']}"
+    use_podman(shell, "shop:dev", b"Podman's")
     loaded = shell.run("load", cluster, "shop:dev").stdout
     assert loaded == f"Loaded localhost/shop:dev\nLoaded {SHOP}\n"
     (shell.home / "shop/Dockerfile").write_text("FROM shop:dev\n")
     shell.run("build", cluster, "--output=out.tar", "shop")
     assert images.read(shell.home / "out.tar")["/message"].endswith('''b"Podman's"''')
+
+
+@pytest.mark.docker
+def test_a_cluster_on_docker_gets_podmans_newer_image_again(shell):
+    cluster = shell.cluster("cluster", runtime="docker")
+    name = f"pybernetes-test/{uuid.uuid4().hex}:dev"
+    try:
+        for message in (b"one", b"two"):
+            use_podman(shell, name, message)
+            shell.run("load", cluster, name)
+        run("docker", "image", "save", f"--output={shell.home}/out.tar", name)
+    finally:
+        run("docker", "image", "rm", "--force", name, f"localhost/{name}")
+    assert images.read(shell.home / "out.tar")["/message"].endswith("b'two'")
+
+
+def test_load_repairs_a_damaged_image_of_a_private_store(shell):
+    shell.env["PYBERNETES_IMAGE_STORE"] = "private"
+    cluster = shell.cluster("cluster")
+    use_podman(shell, "shop:dev", b"one")
+    shell.run("load", cluster, "shop:dev")
+    shutil.rmtree(*shell.home.glob("cluster/images/layers/*"))
+    shell.run("load", cluster, "shop:dev")
+    assert shell.message_in("cluster") == "one"
 
 
 @pytest.mark.needs("kubectl")
