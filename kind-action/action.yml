@@ -3,7 +3,7 @@ description: Start a Kubernetes cluster with the inputs and defaults of helm/kin
 
 inputs:
   version:
-    description: A release of kind. Without a node image, the cluster has that release's Kubernetes version.
+    description: A release of kind, which `kind version` prints. Without a node image, the cluster has its Kubernetes version.
     default: v0.31.0
   config:
     description: Path of a kind config file.

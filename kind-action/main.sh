@@ -18,24 +18,9 @@ check_switches() {
     done
 }
 
-# Sets `kubernetes` to the version of the default node image of kind's release.
-choose_kubernetes() {
-    [[ $INPUT_VERSION =~ ^v0\.([1-9][0-9]*)\.[0-9]+ ]] ||
+check_version() {
+    [[ $INPUT_VERSION =~ ^v0\.[1-9][0-9]*\.[0-9]+ ]] ||
         fail "version must be a release of kind, such as v0.31.0"
-    case ${BASH_REMATCH[1]} in
-    24 | 25) kubernetes=1.31 ;;
-    26 | 27) kubernetes=1.32 ;;
-    28 | 29) kubernetes=1.33 ;;
-    30) kubernetes=1.34 ;;
-    31) kubernetes=1.35 ;;
-    32) kubernetes=1.36 ;;
-    33) kubernetes=1.37 ;;
-    *)
-        if ((BASH_REMATCH[1] < 24)); then kubernetes=1.31; else kubernetes=1.37; fi
-        [ -n "${INPUT_NODE_IMAGE:-}" ] || echo "::warning::The default Kubernetes version of kind" \
-            "$INPUT_VERSION cannot be emulated. A cluster without a node image gets $kubernetes."
-        ;;
-    esac
 }
 
 # A job may have put an older Python first on the PATH.
@@ -67,7 +52,7 @@ install_kind() {
     cat >"$home/bin/kind" <<END
 #!$BASH
 export PYBERNETES_KIND_SUDO=$use_sudo PYBERNETES_KIND_STRICT_VERSION=true
-export PYBERNETES_KIND_KUBERNETES_VERSION=\${PYBERNETES_KIND_KUBERNETES_VERSION:-$kubernetes}
+[ -n "\${PYBERNETES_KIND_VERSION:-}" ] || export PYBERNETES_KIND_VERSION=$(printf %q "$INPUT_VERSION")
 exec $(printf %q "$home/venv/bin/pybernetes") kind "\$@"
 END
     chmod +x "$home/bin/kind"
@@ -142,7 +127,7 @@ create_cluster() {
 
 check_switches
 refuse_with_from config= node_image= version=v0.31.0 wait=60s verbosity=0 install_only=false
-choose_kubernetes
+check_version
 install_once
 echo "$home/bin" >>"$GITHUB_PATH"
 install_kind

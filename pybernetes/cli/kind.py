@@ -19,12 +19,10 @@ from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import durations, releases
 from pybernetes.operations import activity, status
 from pybernetes.operations.doctor import pasting, startup
-from pybernetes.operations.kind import kubeconfigs, sudo
+from pybernetes.operations.kind import kind_release, kubeconfigs, sudo
 from pybernetes.operations.purge import purge
 from pybernetes.operations.up import stop
 
-KIND_VERSION = "0.30.0"
-"""The release of kind whose arguments are accepted."""
 PREFIX = "kind-"
 """The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""
 NAME_VARIABLE = "KIND_CLUSTER_NAME"
@@ -48,6 +46,15 @@ Arguments = argparse.Namespace
 class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         self.exit(1, f"ERROR: {message}\n")
+
+
+class _PrintVersion(argparse.Action):
+    def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> NoReturn:
+        try:
+            print(f"kind version {kind_release.reported()}")
+        except ClusterError as error:
+            parser.error(str(error))
+        parser.exit()
 
 
 def main(argv: Sequence[str]) -> int:
@@ -92,7 +99,7 @@ def parse(argv: Sequence[str]) -> Arguments:
 def build_parser() -> argparse.ArgumentParser:
     """Return the parser of all subcommands; docs/cli.md is generated from it."""
     parser = _Parser(prog="pybernetes kind", description="Manage clusters with kind's arguments.")
-    parser.add_argument("--version", action="version", version=f"kind version {KIND_VERSION}")
+    parser.add_argument("--version", action=_PrintVersion, nargs=0, help="print kind's release")
     _add_global(parser, is_listed=True)
     verbs = parser.add_subparsers(required=True, metavar="COMMAND")
     groups: dict[str, Any] = {}
@@ -148,7 +155,7 @@ def build_parser() -> argparse.ArgumentParser:
     sub.add_argument("source", metavar="RELEASE", help="a Kubernetes release, such as v1.36.1")
     sub.add_argument("--image", required=True, help="its tag must name that release")
     sub.add_argument("--type", choices=["release"], help="sources and files cannot be emulated")
-    command("version", _version, "Print the version of kind that is followed, and ours.")
+    command("version", _version, "Print the requested release of kind, and our version.")
     return parser
 
 
@@ -406,12 +413,11 @@ def _build_image(arguments: Arguments) -> None:
 
 
 def _version(arguments: Arguments) -> None:
-    print(KIND_VERSION if arguments.quiet else _version_line())
+    print(kind_release.reported() if arguments.quiet else _version_line())
 
 
 def _version_line() -> str:
     from pybernetes import __version__
 
-    return (
-        f"kind v{KIND_VERSION} pybernetes-{__version__} linux/{go_architecture(platform.machine())}"
-    )
+    architecture = go_architecture(platform.machine())
+    return f"kind v{kind_release.reported()} pybernetes-{__version__} linux/{architecture}"

@@ -19,7 +19,7 @@ from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up
-from . import config, containerd, release
+from . import config, containerd, kind_release, release
 
 SETTINGS = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
@@ -28,7 +28,7 @@ SETTINGS = {
 }
 """Environment variables for flags of `pybernetes up` that kind does not have."""
 VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
-"""The version of a cluster without a node image."""
+"""The version of a cluster whose node images name none."""
 STRICT_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
 """If `true`, a node image whose version cannot be emulated is an error."""
 ISSUER_VARIABLE = "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER"
@@ -40,21 +40,38 @@ def release_fields(
     cluster: config.Cluster, image: str, log: Callable[[str], None]
 ) -> dict[str, str]:
     """Return the version and the feature gates, as fields of ClusterSpec. Raises ClusterError."""
-    try:
-        default = releases.minor_of(os.environ.get(VERSION_VARIABLE, ""))
-    except ValueError as error:
-        raise ClusterError(f"{VERSION_VARIABLE}: {error}") from error
-    choice = release.choose(cluster, image, default)
-    for field, name in choice.unmet.items():
+    choice = release.choose(cluster, image, _default_version())
+    for subject, warning in choice.unmet.items():
         if os.environ.get(STRICT_VARIABLE) == "true":
             raise ClusterError(
-                f"{field} {name} cannot be emulated: the tags of all nodes must name the same"
-                f" Kubernetes version, from {releases.SUPPORTED}"
+                f"{subject} cannot be emulated: the tags of all nodes must name the same"
+                f" Kubernetes version, from {releases.SUPPORTED}. If no tag names a version,"
+                f" set {VERSION_VARIABLE}"
             )
-        log(f"WARNING: {field} {name} is ignored: the cluster runs Kubernetes {choice.version}")
+        log(f"WARNING: {warning}")
     for text in choice.warnings:
         log(f"WARNING: {text}")
     return {"kubernetes_version": choice.version, "feature_gates": choice.feature_gates}
+
+
+def _default_version() -> release.Default:
+    """Return the version that the environment asks for. Raises ClusterError."""
+    requested_kind = kind_release.requested()
+    if version := os.environ.get(VERSION_VARIABLE):
+        try:
+            return release.Default(releases.minor_of(version), set_by=VERSION_VARIABLE)
+        except ValueError as error:
+            raise ClusterError(f"{VERSION_VARIABLE}: {error}") from error
+    if not requested_kind:
+        return release.Default(releases.DEFAULT.minor)
+    minor, is_exact = kind_release.nearest_kubernetes(requested_kind)
+    if is_exact:
+        return release.Default(minor)
+    warning = (
+        f"The default Kubernetes version of kind v{requested_kind} cannot be emulated."
+        f" The cluster runs 1.{minor}, the nearest version that can"
+    )
+    return release.Default(minor, warning=warning)
 
 
 def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) -> dict[str, Any]:

@@ -2,14 +2,25 @@
 
 import re
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from pybernetes.machinery import releases
 from pybernetes.primitives.dataclass import dataclass
 
 from . import config
 
-_IMAGE = re.compile(r"(?P<name>[^@]+):v?(?P<version>1\.[0-9]+)(?![^-.+_@])[^/]*")
+_IMAGE = re.compile(r"(?P<name>[^@]+):v?1\.(?P<minor>[0-9]{1,3})(?![^-.+_@])[^/]*")
 _KIND_IMAGE = re.compile(r"(.*/)?kindest/node")
+
+
+class Default(NamedTuple):
+    """The version of a cluster whose config and images name none."""
+
+    minor: int
+    set_by: str = ""
+    """The setting in which the user has named this version; empty if it is only implied."""
+    warning: str = ""
+    """To print if this version is used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,27 +30,85 @@ class Choice:
     version: str
     feature_gates: str
     unmet: dict[str, str]
-    """The images, by field, whose version is not `version`."""
+    """The images whose version is not `version`, as `FIELD IMAGE`, each with its warning."""
     warnings: list[str]
     """About the other settings."""
 
 
-def choose(cluster: config.Cluster, image: str, default: int) -> Choice:
-    """Choose by `image`, else by the nodes' images, else by a kubeadm patch, else `default`."""
+def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
+    """Choose by `image`, else by the nodes' images, else by a kubeadm patch, else `default`.
+
+    A version that cannot be emulated gets the nearest one that can.
+    """
     order = sorted(range(len(cluster.nodes)), key=lambda i: i != config.api_server_node(cluster))
     images = {f"nodes[{i}].image": cluster.nodes[i].image for i in order if cluster.nodes[i].image}
     images = {"--image": image} if image else images
-    version = config.patched(cluster, order[0]).values.get("version")
-    patched = minor_of(f"kubernetes:{version}")
-    minor = next(filter(None, map(minor_of, images.values())), patched or default)
-    unmet = {field: name for field, name in images.items() if minor_of(name) != minor}
-    warnings = [
-        f"{field} {name} only chooses the Kubernetes version: nodes do not run in an image"
-        for field, name in images.items()
-        if field not in unmet and not _KIND_IMAGE.match(name)
-    ]
-    if version and patched != minor:
-        warnings.append(f"kubernetesVersion {version} is ignored: the cluster runs 1.{minor}")
+    patch_version = config.patched(cluster, order[0]).values.get("version")
+    patched = _named_in(f"kubernetes:{patch_version}")
+    tagged = next((each for each in map(_named_in, images.values()) if each is not None), None)
+    warnings = []
+    set_by = ""
+    if tagged is not None:
+        minor = _nearest(tagged)
+    elif patched is not None:
+        minor = _nearest(patched)
+        set_by = "kubernetesVersion" if patched == minor else ""
+    else:
+        minor = default.minor
+        set_by = default.set_by
+        if default.warning:
+            warnings.append(default.warning)
+    unmet = {}
+    for field, name in images.items():
+        subject = f"{field} {name}"
+        named = _named_in(name)
+        if named is None and set_by:
+            warnings.append(f"{subject} names no version: {set_by} chooses Kubernetes 1.{minor}")
+        elif named != minor:
+            unmet[subject] = _mismatch(subject, named, minor)
+        elif not _KIND_IMAGE.match(name):
+            warnings.append(
+                f"{subject} only chooses the Kubernetes version: nodes do not run in an image"
+            )
+    if patch_version and patched != minor:
+        warnings.append(_mismatch(f"kubernetesVersion {patch_version}", patched, minor))
+    gates, gate_warnings = _settable_gates(cluster, minor)
+    return Choice(releases.Release(minor).name, ",".join(gates), unmet, warnings + gate_warnings)
+
+
+def minor_of(image: str) -> int | None:
+    """Return the version in an image's tag, if it can be emulated."""
+    named = _named_in(image)
+    return named if named is not None and named == _nearest(named) else None
+
+
+def _named_in(image: str) -> int | None:
+    """Return the minor version in an image's tag."""
+    match = _IMAGE.fullmatch(image)
+    return int(match["minor"]) if match else None
+
+
+def _nearest(minor: int) -> int:
+    return releases.nearest(f"1.{minor}")[0]
+
+
+def _mismatch(subject: str, named: int | None, minor: int) -> str:
+    """Return the warning for a setting that does not name the cluster's version."""
+    if named is None:
+        return (
+            f"{subject} is ignored, as it names no version: the cluster runs Kubernetes 1.{minor}"
+        )
+    if _nearest(named) == minor:
+        return (
+            f"{subject}: Kubernetes 1.{named} cannot be emulated."
+            f" The cluster runs 1.{minor}, the nearest version that can"
+        )
+    return f"{subject} is ignored: the cluster runs Kubernetes 1.{minor}"
+
+
+def _settable_gates(cluster: config.Cluster, minor: int) -> tuple[list[str], list[str]]:
+    """Return the gates as NAME=VALUE, and a warning for each that cannot be set."""
+    warnings = []
     gates = []
     for gate, value in dict(_feature_gates(cluster)).items():
         problem = "must be true or false"
@@ -49,16 +118,7 @@ def choose(cluster: config.Cluster, image: str, default: int) -> Choice:
             warnings.append(f"featureGates.{gate} is ignored: {problem}")
         else:
             gates.append(f"{gate}={value}")
-    return Choice(releases.Release(minor).name, ",".join(gates), unmet, warnings)
-
-
-def minor_of(image: str) -> int | None:
-    """Return the version in an image's tag, if it can be emulated."""
-    match = _IMAGE.fullmatch(image)
-    try:
-        return releases.minor_of(match["version"]) if match else None
-    except ValueError:
-        return None
+    return gates, warnings
 
 
 def _feature_gates(cluster: config.Cluster) -> Iterator[tuple[str, str]]:

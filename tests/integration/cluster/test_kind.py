@@ -92,7 +92,7 @@ def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
         create = "create cluster --config - --wait 1m --image kindest/node:v1.29.2"
         code, out, err = user.kind(create, CONFIG % user.port)
         assert (code, out) == (0, ""), err
-        assert "WARNING: --image kindest/node:v1.29.2 is ignored" in err
+        assert "1.29 cannot be emulated. The cluster runs 1.31, the nearest" in err
         yield user
     finally:
         assert user.kind("delete cluster -n v1.x") == (0, "", 'Deleting cluster "v1.x" ...\n')

@@ -182,6 +182,7 @@ def test_without_sudo_the_cluster_is_rootless_and_each_substitute_gets_a_warning
     for text in ("The default Kubernetes", "Without passwordless sudo", "Cannot download kubectl"):
         assert f"::warning::{text}" in result.stdout
     assert runner.step("kubectl get nodes -ojsonpath={..kubeletVersion}") == "v1.31.0"
+    assert runner.step("kind version").startswith("kind v0.20.0 pybernetes-")
     assert runner.step("ls .pybernetes/clusters") == "kind-chart-testing\n"
     runner.step("pybernetes save prepared.tar --name kind-chart-testing")
     assert runner.action("post").returncode == 0

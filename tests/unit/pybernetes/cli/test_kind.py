@@ -46,3 +46,30 @@ def test_building_an_image_succeeds_only_if_its_tag_gives_the_same_cluster(
 ) -> None:
     assert kind.main(["build", "node-image", source, f"--image=kindest/node:{tag}"]) == code
     assert capsys.readouterr().err.startswith(message)
+
+
+@pytest.mark.parametrize(("requested", "release"), [("", "0.30.0"), ("v0.31.0", "0.31.0")])
+def test_the_version_is_the_requested_release_beside_our_name(
+    requested: str,
+    release: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setenv("PYBERNETES_KIND_VERSION", requested)
+    assert kind.main(["version"]) == 0
+    assert capsys.readouterr().out.startswith(f"kind v{release} pybernetes-")
+    assert kind.main(["version", "-q"]) == 0
+    with pytest.raises(SystemExit, match="0"):
+        kind.main(["--version"])
+    assert capsys.readouterr().out == f"{release}\nkind version {release}\n"
+
+
+def test_a_malformed_release_is_an_error(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("PYBERNETES_KIND_VERSION", "latest")
+    assert kind.main(["version"]) == 1
+    with pytest.raises(SystemExit, match="1"):
+        kind.main(["--version"])
+    error = "ERROR: PYBERNETES_KIND_VERSION: 'latest' is not a release of kind, such as v0.31.0\n"
+    assert capsys.readouterr().err == error * 2
