@@ -20,13 +20,23 @@ PRIVATE = "host-paths"
 
 
 class NodePaths:
-    """Applies --extra-mounts and --private-host-paths."""
+    """Applies --extra-mounts and --private-host-paths.
+
+    Differs: a kubelet is root, and can create any hostPath. A rootless node keeps those that it
+    cannot create on the host in its data directory.
+    """
 
     def __init__(self, config: Config) -> None:
         self._mounts = extra_mounts.parse(config.extra_mounts)
         self._data_dir = config.data_dir.absolute()
         self._has_private = config.private_host_paths
-        self.is_used = bool(self._mounts or self._has_private)
+        # With an engine, a path that this user cannot see may be meant: Docker keeps logs in one.
+        self._lacks_root = config.is_rootless and config.runtime not in ("docker", "cri")
+
+    def applies_to(self, contents: Iterable[Content]) -> bool:
+        """Whether one of these volumes may be elsewhere than its path says."""
+        moves_paths = bool(self._mounts) or self._has_private or self._lacks_root
+        return moves_paths and any(isinstance(each, Host | Local) for each in contents)
 
     def locate(self, content: Content) -> Content:
         """Return a volume with the host's path in place of the node's. Raises NotMounted."""
@@ -40,7 +50,7 @@ class NodePaths:
                 read_only = content.read_only or mount.read_only
                 return replace(content, path=str(mount.host_path), read_only=read_only)
             is_provisioned = isinstance(content, Local) and content.may_create
-            if not is_provisioned and self._is_private(path):
+            if not is_provisioned and (self._is_private(path) or self._needs_root(content)):
                 return replace(content, path=str(self._create_private(path)))
         except OSError as error:
             raise setup_error(label(content), error) from error
@@ -73,12 +83,27 @@ class NodePaths:
         return sorted(by_target.values(), key=lambda each: each.target)
 
     def _is_private(self, path: Path) -> bool:
+        return self._has_private and self._is_absent(path)
+
+    def _needs_root(self, content: Host | Local) -> bool:
+        """Whether a rootless node must create a path that only root can, or has done so before."""
+        path = Path(content.path)
+        if not self._lacks_root or not self._is_absent(path) or _can_create(path):
+            return False
+        is_created_on_demand = isinstance(content, Host) and content.type in paths.CREATING_TYPES
+        return is_created_on_demand or os.path.lexists(self._private_path(path))
+
+    def _is_absent(self, path: Path) -> bool:
+        """Whether the host lacks a path, and the node has no other place for it."""
         is_shared = os.path.lexists(path) or paths.redirect(path, self._data_dir) != path
-        return self._has_private and not is_shared and not path.is_relative_to(self._data_dir)
+        return not is_shared and not path.is_relative_to(self._data_dir)
+
+    def _private_path(self, path: Path) -> Path:
+        return self._data_dir / PRIVATE / path.relative_to(path.anchor)
 
     def _create_private(self, path: Path) -> Path:
         """Return a private path, after creating its parent and the mount points below it."""
-        private = self._data_dir / PRIVATE / path.relative_to(path.anchor)
+        private = self._private_path(path)
         public_paths.create_directory(private.parent)
         for each in self._mounts:
             if each.node_path.is_relative_to(path):
@@ -86,3 +111,9 @@ class NodePaths:
                 if not os.path.lexists(point):
                     public_paths.create_mount_point(point, source=each.host_path)
         return private
+
+
+def _can_create(path: Path) -> bool:
+    """Whether this process may write to the nearest directory above a missing path."""
+    existing = next(filter(os.path.isdir, path.parents), path)
+    return os.access(existing, os.W_OK | os.X_OK)

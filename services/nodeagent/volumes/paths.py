@@ -15,6 +15,8 @@ from ..host import log_links, public_paths
 
 LOGS: Final = Path("/var/log")
 OWN_LOGS: Final = (log_links.PODS, log_links.CONTAINERS)
+CREATING_TYPES: Final = ("", "DirectoryOrCreate", "FileOrCreate")
+"""The types of a hostPath that is created if it is missing."""
 
 
 def host(content: Host, data_dir: Path) -> Path:

@@ -101,7 +101,7 @@ class PodVolumes:
         uid = pod.metadata.uid
         declared = self._contents(pod, references, ip, is_mounted=uid in self._written)
         resolved = declared = [await self._located(pod, each, references) for each in declared]
-        if self._node_paths.is_used:
+        if self._node_paths.applies_to(declared):
             resolved = await in_thread(lambda: [*map(self._node_paths.locate, declared)])
         volume_paths = await self._prepare(pod, resolved)
         for volume in resolved:
@@ -138,7 +138,7 @@ class PodVolumes:
         )
         for text in warnings:
             self._recorder.event(pod, "Warning", "NoMountPropagation", text)
-        if self._node_paths.is_used:
+        if self._node_paths.applies_to(volumes.declared):
             bound = await in_thread(
                 self._node_paths.add_nested, bound, container_mounts, volumes.declared
             )

@@ -11,6 +11,9 @@ from pybernetes.services.nodeagent.core.volumes.mounts import Mount
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from pybernetes.services.nodeagent.volumes.node_paths import NodePaths
 
+UNWRITABLE = "/proc/sys/absent/state"
+"""Not even root can create it."""
+
 
 @pytest.fixture
 def node(tmp_path: Path) -> NodePaths:
@@ -64,3 +67,32 @@ def test_a_volume_includes_the_mounts_below_it(node: NodePaths, tmp_path: Path) 
 def test_a_malformed_mount_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"--extra-mounts: .* must have the form"):
         Config(extra_mounts=(text,))
+
+
+def rootless_node(data_dir: Path, runtime: str = "auto") -> NodePaths:
+    return NodePaths(Config(data_dir=data_dir, rootless="always", runtime=runtime))
+
+
+@pytest.mark.parametrize("kind", ["", "DirectoryOrCreate", "FileOrCreate"])
+def test_a_rootless_node_keeps_a_path_that_it_cannot_create(kind: str, tmp_path: Path) -> None:
+    located = rootless_node(tmp_path).locate(Host("v", UNWRITABLE, kind))
+    assert located == Host("v", f"{tmp_path}/host-paths{UNWRITABLE}", kind)
+
+
+def test_other_volumes_find_such_a_path_only_once_it_exists(tmp_path: Path) -> None:
+    node, private = rootless_node(tmp_path), f"{tmp_path}/host-paths{UNWRITABLE}"
+    volumes = [Host("v", UNWRITABLE, "Directory"), Local("v", UNWRITABLE)]
+    assert [*map(node.locate, volumes)] == volumes
+    Path(private).mkdir(parents=True)
+    assert [*map(node.locate, volumes)] == [Host("v", private, "Directory"), Local("v", private)]
+
+
+def test_any_other_path_stays_on_the_host(tmp_path: Path) -> None:
+    data_dir = tmp_path / "node"
+    for node, path in (
+        (rootless_node(data_dir), f"{tmp_path}/new/dir"),
+        (rootless_node(data_dir), "/etc"),
+        (rootless_node(data_dir, "docker"), UNWRITABLE),
+        (NodePaths(Config(data_dir=data_dir)), UNWRITABLE),
+    ):
+        assert node.locate(Host("v", path, "")) == Host("v", path, "")

@@ -1,0 +1,33 @@
+"""hostPath volumes that a rootless --full cluster can or cannot create on the host."""
+
+from pathlib import Path
+
+import pytest
+
+from pybernetes.pytest import Clusters
+from tests.support.rootless_user import rootless_user
+
+from .test_rootless_users import app_image, output, pod, started
+
+pytestmark = [pytest.mark.needs("root", "busybox"), pytest.mark.timeout(400)]
+
+ROOTS_PATH = Path("/var/lib/pybernetes-test-collector/state")
+
+
+def host_path(path: Path, kind: str = "") -> dict[str, dict[str, str]]:
+    return {"hostPath": {"path": str(path), "type": kind}}
+
+
+def test_a_path_that_only_root_can_create_is_the_nodes_own_and_outlasts_a_restart(
+    pyb_factory: Clusters,
+) -> None:
+    with rootless_user() as user:
+        with started(user, pyb_factory, "--full") as pyb:
+            user.load(app_image())
+            output(pyb, pod("writer", "echo kept >/v/offsets", host_path(ROOTS_PATH)))
+            output(pyb, pod("own", "echo mine >/v/note", host_path(user.home / "new/dir")))
+        with started(user, pyb_factory) as pyb:
+            reader = pod("reader", "cat /v/offsets", host_path(ROOTS_PATH, "Directory"))
+            assert output(pyb, reader) == ["kept"]
+        assert (user.home / "new/dir/note").read_text() == "mine\n"
+    assert not ROOTS_PATH.parent.exists()
