@@ -13,7 +13,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.rest import Rest
 from pybernetes.component.clock import Clock
 from pybernetes.diagnosis import evidence
-from pybernetes.diagnosis.core import diagnose, ingress_problems, tracer
+from pybernetes.diagnosis.core import diagnose, ingress_problems
 from pybernetes.diagnosis.core.findings import Finding, LogRequest
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.diagnosis.secrets import read_secrets
@@ -138,7 +138,7 @@ class LogTails:
         log_requests = dict.fromkeys(each.wants_log for each in findings if each.wants_log)
         logs = {each: self._lines(each) for each in list(log_requests)[: evidence.LOGS_MAX]}
         return [
-            tracer.with_log(each, logs[each.wants_log]) if each.wants_log in logs else each
+            evidence.with_log(each, logs[each.wants_log]) if each.wants_log in logs else each
             for each in findings
         ]
 

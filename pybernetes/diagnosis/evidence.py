@@ -24,7 +24,7 @@ from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from pybernetes.tasks import TaskGroup
 
-from .core import tracer
+from .core import shared_ports, tracer
 from .core.findings import Finding, LogRequest
 from .core.snapshot import RouteReport, Snapshot, SyncError
 
@@ -75,7 +75,12 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
     async with TaskGroup() as tasks:
         for each in requests[:LOGS_MAX]:
             tasks.create_task(read(each))
-    return [tracer.with_log(x, logs.get(x.wants_log, ())) for x in findings], sorted(gaps)
+    return [with_log(x, logs.get(x.wants_log, ())) for x in findings], sorted(gaps)
+
+
+def with_log(finding: Finding, log: Sequence[str]) -> Finding:
+    """Return a finding with its log, and with a cause on the host that shows there."""
+    return shared_ports.with_hint(tracer.with_log(finding, log))
 
 
 async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:

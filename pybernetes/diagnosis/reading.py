@@ -99,6 +99,8 @@ class Reader:
             *snapshot.suspect_pods(),
             *(item for item in snapshot.terminating() if type(item) is Pod),
         ]
+        if any(each.spec.host_network for each in pods):  # another node's pod may have its port
+            pods += (each for each in snapshot.list(Pod) if each.spec.host_network)
         work = []
         # a node may not enforce the policies, or they may block the gateway
         if snapshot.list(NetworkPolicy):

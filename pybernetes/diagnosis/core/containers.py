@@ -17,7 +17,7 @@ from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions, names
 from pybernetes.rules import pod_configuration
 
-from . import changes, probes, run_events, steps, tracer
+from . import changes, probes, run_events, shared_ports, steps, tracer
 from .findings import LogRequest, Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, created, message_of, pluralize
 from .probes import Run
@@ -71,6 +71,8 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
         return ended(inquiry, run, end)._replace(due=clamp_time(end.finished_at) + APPLY_GRACE)
     end = end or status.last_state.terminated
     if end is not None and not _has_recovered(inquiry, run, end):
+        if conflict := shared_ports.check(inquiry, run, end):
+            return conflict
         is_failed = end.reason in ("OOMKilled", *_START_REASONS)
         if is_failed or _is_looping(inquiry, run, end) or probes.killed(inquiry, run, end):
             return ended(inquiry, run, end)
@@ -95,7 +97,14 @@ def _ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
         return _cannot_start(inquiry, run, "RunContainerError", end.message)
     ref, is_running = Ref.of(pod), status.state.running is not None
     traced = tracer.restriction(inquiry, pod, container.name, end.started_at)
-    log = LogRequest(ref.namespace, ref.name, container.name, is_running, traced_because=traced)
+    log = LogRequest(
+        ref.namespace,
+        ref.name,
+        container.name,
+        previous=is_running,
+        traced_because=traced,
+        has_host_network=pod.spec.host_network,
+    )
     count = status.restart_count
     restarts = [f"It has restarted {pluralize(count, 'time')}."] if count else []
     if end.reason == "OOMKilled":

@@ -72,6 +72,8 @@ class LogRequest(NamedTuple):
     """A deleted pod's log, which the API server decrypts for a caller who may read it."""
     traced_because: Restriction | None = None
     """Why the run was under a tracer, whose limits may show in the log."""
+    has_host_network: bool = False
+    """Whether the pod shares the host's ports, which may show in the log."""
 
 
 @dataclass(frozen=True, slots=True)

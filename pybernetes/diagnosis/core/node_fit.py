@@ -7,8 +7,9 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from pybernetes.api.apps_v1 import ReplicaSet, StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery import quantity
+from pybernetes.machinery import quantity, well_known
 from pybernetes.rules import node_labels, pod_resources, taints
 from pybernetes.rules.pod_resources import CPU, MEMORY
 
@@ -19,7 +20,8 @@ from .steps import Steps
 
 NODES_COMPARED: Final = 20
 """How many of the nodes that could run a pod are searched for the one with the most room."""
-RESIZE: Final = "pybernetes up --node-"
+RESIZE: Final = "pybernetes up --node"
+"""The start of the commands that enlarge or add nodes."""
 _INSUFFICIENT: Final = re.compile(r"Insufficient ([^\s,]+)")
 _MILLI: Final = 1000
 _SIZE_STEPS: Final = {CPU: _MILLI, MEMORY: 1 << 30}
@@ -70,6 +72,47 @@ def sizes(inquiry: Inquiry, pod: Pod, reasons: str) -> tuple[list[str], Steps]:
 def node_to_label(inquiry: Inquiry, pod: Pod, labels: Mapping[str, str]) -> Ref | None:
     """Return a node whose taints and other labels would let it run the pod."""
     return next(map(Ref.of, _accepting(inquiry, pod, labels)), None)
+
+
+def anti_affinity_steps(inquiry: Inquiry, pod: Pod) -> Steps:
+    """Return the steps for a pod that required anti-affinity keeps from the nodes."""
+    advice = "Unless you add nodes, run fewer replicas or make the podAntiAffinity preferred"
+    step = changes.step(inquiry, pod, advice)
+    if not inquiry.snapshot.has_read(Node) or not _fits_any_new_node(pod):
+        return step
+    labels = (each.metadata.labels for each in inquiry.snapshot.list(Node))
+    real_count = sum(node_labels.SIMULATED not in each for each in labels)
+    needed = real_count + _replicas_without_node(inquiry, pod)
+    hint = "Anti-affinity allows one of these pods on each node. On a single machine, add nodes"
+    return steps.on_host(hint, f"pybernetes up --nodes {needed}") + step
+
+
+def _fits_any_new_node(pod: Pod) -> bool:
+    """Return whether a pod only needs a node of its own, and no particular labels on it."""
+    affinity = pod.spec.affinity
+    if affinity is None or affinity.pod_anti_affinity is None:
+        return False
+    node_affinity = affinity.node_affinity
+    if node_affinity and node_affinity.required_during_scheduling_ignored_during_execution:
+        return False
+    if pod.spec.node_selector.keys() - {well_known.OS, well_known.ARCH}:
+        return False
+    terms = affinity.pod_anti_affinity.required_during_scheduling_ignored_during_execution
+    return {each.topology_key for each in terms} == {well_known.HOSTNAME}
+
+
+def _replicas_without_node(inquiry: Inquiry, pod: Pod) -> int:
+    """Count also the replicas that a StatefulSet has not created yet."""
+    controller = inquiry.snapshot.controller_of(pod)
+    if not isinstance(controller, ReplicaSet | StatefulSet):
+        return 1
+
+    def compute() -> int:
+        pods = (each for each in inquiry.snapshot.owned_by(controller) if isinstance(each, Pod))
+        scheduled_count = sum(bool(each.spec.node_name) for each in pods)
+        return max(1, (controller.spec.replicas or 1) - scheduled_count)
+
+    return inquiry.once(("without node", Ref.of(controller)), compute)
 
 
 def _accepting(inquiry: Inquiry, pod: Pod, labels: Mapping[str, str]) -> Iterator[Node]:

@@ -179,6 +179,8 @@ def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> Steps:
             return label + changes.step(inquiry, pod, advice)
         hint = "No node has a label that the pod needs; with it, no node would accept it either"
         return changes.step(inquiry, pod, f"{hint}. {advice}")
+    if "pod anti-affinity rules" in reasons:
+        return node_fit.anti_affinity_steps(inquiry, pod)
     if advice := next((step for word, step in _SCHEDULING_STEPS if word in reasons), ""):
         return changes.step(inquiry, pod, advice)
     cordoned = inquiry.once(

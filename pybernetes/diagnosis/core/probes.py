@@ -175,5 +175,12 @@ def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | N
         (ref,),
         [f"Probe: {describe(probe)}", *([message_of(event)] if event else [])],
         changes.step(inquiry, run.pod, advice),
-        log=LogRequest(ref.namespace, ref.name, run.container.name, False, traced_because=traced),
+        log=LogRequest(
+            ref.namespace,
+            ref.name,
+            run.container.name,
+            previous=False,
+            traced_because=traced,
+            has_host_network=run.pod.spec.host_network,
+        ),
     )

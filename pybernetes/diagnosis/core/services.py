@@ -24,6 +24,7 @@ from .inquiry import (
     waiting,
 )
 from .snapshot import WORKLOADS, template_of
+from .steps import Steps
 
 CANDIDATES_MAX: Final = 1_000
 """The maximum candidates per kind in the search for similar labels."""
@@ -41,6 +42,7 @@ _POD_LABELS: Final = (
     well_known.COMPLETION_INDEX,
 )
 """Labels that controllers add to those of the pod template."""
+_REVISION_LABELS: Final = ("controller-revision-hash", "pod-template-generation")
 
 
 def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
@@ -139,17 +141,59 @@ def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
         if inquiry.is_explaining:
             yield waiting(ref, f"All pods of {ref.title} have finished or are terminating.")
         return
-    advice = "Correct the selector, or create pods that match it"
-    evidence, step = [], steps.get(advice, ref.namespace, "pods", "--show-labels")
-    searches = inquiry.once("searches", count)
-    if next(searches) < SEARCHES_MAX and (nearest := _nearest(inquiry, service)):
-        owner, similar_labels = nearest
-        evidence = [f"{owner.title} has similar labels: {labels.from_map(similar_labels)}"]
-        advice = f"If the Service is meant for {owner.title}, change its selector"
-        step = steps.kubectl(advice, "set selector", ref, str(labels.from_map(similar_labels)))
+    evidence, step = _selector_advice(inquiry, service)
     summary = f"The selector {labels.from_map(selector)} of {ref.title} matches no pod."
     due = created(service) + APPLY_GRACE
     yield Cause("SelectorMatchesNothing", summary, (ref,), evidence, step, due=due)
+
+
+def _selector_advice(inquiry: Inquiry, service: Service) -> tuple[list[str], Steps]:
+    """Return the evidence and the steps for a selector that matches no pod."""
+    ref, selector = Ref.of(service), service.spec.selector
+    advice = "Correct the selector, or create pods that match it"
+    general_step = steps.get(advice, ref.namespace, "pods", "--show-labels")
+    if next(inquiry.once("searches", count)) >= SEARCHES_MAX:
+        return [], general_step
+    if labelled := _labelled_at_runtime(inquiry, service):
+        pod, current = labelled
+        keys = abbreviate(current)
+        evidence = [
+            f"{pod.title} has {labels.from_map(current)}. Its template lacks {keys}, so the"
+            " application sets that, as for a leader."
+        ]
+        wanted = labels.from_map({key: selector[key] for key in current})
+        advice = f"Keep the selector, and check why the application gives no pod {wanted}"
+        return evidence, steps.kubectl(advice, "logs", pod, "--all-containers")
+    if (nearest := _nearest(inquiry, service)) is None:
+        return [], general_step
+    owner, similar_labels = nearest
+    evidence = [f"{owner.title} has similar labels: {labels.from_map(similar_labels)}"]
+    condition = f"If the Service is meant for {owner.title}"
+    if len(similar_labels) < len(selector):
+        dropped = abbreviate(selector.keys() - similar_labels.keys())
+        condition += f", and the application does not set {dropped} later"
+    advice = f"{condition}, change its selector"
+    new_selector = str(labels.from_map(similar_labels))
+    return evidence, steps.kubectl(advice, "set selector", ref, new_selector)
+
+
+def _labelled_at_runtime(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[str, str]] | None:
+    """Return a pod that misses the selector only in labels that its application sets, and those.
+
+    Such are the labels that a pod has, although neither its template nor its controller sets them.
+    """
+    snapshot, selector = inquiry.snapshot, service.spec.selector
+    found = []
+    for pod in islice(snapshot.list(Pod, service.metadata.namespace), CANDIDATES_MAX):
+        pod_labels = pod.metadata.labels
+        controller = snapshot.controller_of(pod)
+        if not isinstance(controller, WORKLOADS):
+            continue
+        given = {*template_of(controller).metadata.labels, *_POD_LABELS, *_REVISION_LABELS}
+        differing = {key for key, value in selector.items() if pod_labels.get(key) != value}
+        if differing <= pod_labels.keys() - given:
+            found.append((Ref.of(pod), {key: pod_labels[key] for key in differing}))
+    return min(found, key=lambda each: each[0], default=None)
 
 
 def _nearest(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[str, str]] | None:

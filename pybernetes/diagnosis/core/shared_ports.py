@@ -1,0 +1,114 @@
+"""`hostNetwork` pods that fail because the nodes of one machine share its ports."""
+
+import re
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Final
+
+from pybernetes.api.core_v1 import Container, ContainerStateTerminated, Node, Pod
+
+from . import changes, probes, steps
+from .findings import Finding, LogRequest, Ref
+from .inquiry import Cause, Inquiry, clamp_time
+from .probes import Run
+
+START_MAX: Final = timedelta(seconds=30)
+"""A container that ran for longer than this has not failed to listen."""
+_OWN_EXIT_CODES: Final = frozenset((*range(1, 126), 255))
+"""The exit codes that come from a program, and not from a signal or a shell."""
+_IN_USE: Final = re.compile(r"address (already )?in use|EADDRINUSE", re.IGNORECASE)
+_SHARING: Final = (
+    "With hostNetwork, the nodes of one machine share its ports: only one pod can listen on 0.0.0.0"
+    " at a port, and no program of the host may have it."
+)
+_ADVICE: Final = (
+    "Make the container listen only on its node's address (fieldRef: status.hostIP),"
+    " or remove hostNetwork"
+)
+
+Port = tuple[int, str]
+"""A port number and its protocol."""
+
+
+def check(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause | None:
+    """Return the cause if a container failed at once while another node's pod had its port.
+
+    Readiness does not count, because the other pod answers this one's probes.
+    """
+    has_failed = end.reason == "Error" and end.exit_code in _OWN_EXIT_CODES
+    if not (run.pod.spec.host_network and has_failed and probes.duration(end) <= START_MAX):
+        return None
+    holder = min(_holders(inquiry, run, end), default=None)
+    if holder is None:
+        return None
+    (number, protocol), other, node = holder
+    ref = Ref.of(run.pod)
+    summary = (
+        f"{run.title} exits with code {end.exit_code}; a hostNetwork pod on another node of its"
+        f" machine has the same port, {number}/{protocol}."
+    )
+    evidence = [f"{other} has that port on node {node}.", _SHARING]
+    if run.status.ready:
+        evidence.append("The pod looks ready, but the other pod may be answering its probes.")
+    is_running = run.status.state.running is not None
+    log = LogRequest(ref.namespace, ref.name, run.container.name, previous=is_running)
+    advice = f"{_ADVICE}. If the rollout then waits, delete the other pod"
+    step = changes.step(inquiry, run.pod, advice)
+    return Cause("HostPortShared", summary, (ref,), evidence, step, log=log)
+
+
+def with_hint(finding: Finding) -> Finding:
+    """Add the cause if the log of a hostNetwork pod shows it, as `check` sees only known ports."""
+    is_on_host = finding.wants_log is not None and finding.wants_log.has_host_network
+    if is_on_host and any(map(_IN_USE.search, finding.log)):
+        return steps.with_cause(finding, _SHARING, steps.say(_ADVICE))
+    return finding
+
+
+def _holders(
+    inquiry: Inquiry, run: Run, end: ContainerStateTerminated
+) -> Iterator[tuple[Port, Ref, str]]:
+    """Yield the port, pod and node of each container that had one of the run's ports at its end."""
+    wanted = _ports(run.container)
+    for node in _neighbors(inquiry, run.pod.spec.node_name):
+        for pod in inquiry.snapshot.pods_on(node):
+            if pod.spec.host_network:
+                shared = wanted & _ports_held_at(pod, end)
+                yield from ((port, Ref.of(pod), node) for port in shared)
+
+
+def _ports_held_at(pod: Pod, end: ContainerStateTerminated) -> set[Port]:
+    """Return the ports of a pod's containers that have been running since another's end."""
+    running = {
+        status.name
+        for status in pod.status.container_statuses
+        if status.state.running is not None
+        and clamp_time(status.state.running.started_at) <= clamp_time(end.finished_at)
+    }
+    return {port for each in pod.spec.containers if each.name in running for port in _ports(each)}
+
+
+def _ports(container: Container) -> set[Port]:
+    return {(each.container_port, each.protocol or "TCP") for each in container.ports}
+
+
+def _neighbors(inquiry: Inquiry, name: str) -> list[str]:
+    """Return the other nodes of a node's machine."""
+    node = inquiry.snapshot.get(Node, "", name)
+    if node is None or not node.status.node_info.boot_id:
+        return []
+    machines = inquiry.once("machines", lambda: _nodes_by_machine(inquiry))
+    return [each for each in machines[_machine_of(node)] if each != name]
+
+
+def _nodes_by_machine(inquiry: Inquiry) -> dict[tuple[str, ...], list[str]]:
+    machines: dict[tuple[str, ...], list[str]] = {}
+    for node in inquiry.snapshot.list(Node):
+        machines.setdefault(_machine_of(node), []).append(node.metadata.name)
+    return machines
+
+
+def _machine_of(node: Node) -> tuple[str, ...]:
+    """Identify a machine. Machines that are containers share a boot ID, but not an address."""
+    external = (each.address for each in node.status.addresses if each.type == "ExternalIP")
+    return (node.status.node_info.boot_id, *external)
