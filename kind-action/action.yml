@@ -24,7 +24,7 @@ inputs:
     description: Release of kubectl to put on the PATH.
     default: v1.35.0
   registry:
-    description: If true, run an image registry in Docker.
+    description: If true, run an image registry in Docker, which the job, the nodes and the pods reach.
     default: "false"
   registry_image:
     description: Image of that registry.

@@ -103,6 +103,19 @@ with_sudo() {
         ${LD_LIBRARY_PATH:+"LD_LIBRARY_PATH=$LD_LIBRARY_PATH"} "$@"
 }
 
+# Tells tools where the registry is (KEP-1755), and lets pods resolve its name to the runner.
+announce_registry() {
+    local kubectl=(kubectl --kubeconfig="${INPUT_KUBECONFIG:-}")
+    "${kubectl[@]}" --namespace=kube-public delete configmap local-registry-hosting \
+        --ignore-not-found # a copy's
+    "${kubectl[@]}" --namespace=kube-public create configmap local-registry-hosting \
+        --from-literal="localRegistryHosting.v1=host: \"$INPUT_REGISTRY_NAME:$INPUT_REGISTRY_PORT\""
+    # One more key of `coredns` leaves both the Corefile and `coredns-custom` to the job.
+    "${kubectl[@]}" create configmap coredns --dry-run=client --output=yaml \
+        --from-literal="registry.override=rewrite name $INPUT_REGISTRY_NAME host.docker.internal" |
+        "${kubectl[@]}" --namespace=kube-system apply --server-side --field-manager=kind-action -f -
+}
+
 create_cluster() {
     if [ -z "${INPUT_FROM:-}" ]; then
         kind create cluster --name="$INPUT_CLUSTER_NAME" --config="${INPUT_CONFIG:-}" \
@@ -114,12 +127,7 @@ create_cluster() {
     else
         start_copy env
     fi
-    if [ "$INPUT_REGISTRY" = true ]; then # KEP-1755: how tools find a local registry
-        local kubectl=(kubectl --kubeconfig="${INPUT_KUBECONFIG:-}" --namespace=kube-public)
-        "${kubectl[@]}" delete configmap local-registry-hosting --ignore-not-found # a copy's
-        "${kubectl[@]}" create configmap local-registry-hosting \
-            --from-literal="localRegistryHosting.v1=host: \"$INPUT_REGISTRY_NAME:$INPUT_REGISTRY_PORT\""
-    fi
+    [ "$INPUT_REGISTRY" = false ] || announce_registry
     if [ "$INPUT_CLOUD_PROVIDER" = true ]; then
         echo "Services of type LoadBalancer get an address without cloud-provider-kind."
     fi

@@ -17,6 +17,7 @@ from tests.support.local_cluster import PYBERNETES
 from tests.support.machines.clusters import IMAGE, busybox_archive
 from tests.support.machines.lab import Lab
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 from ..node.test_rootless_runtime import NOBODY, as_non_root
 
@@ -140,6 +141,9 @@ def test_with_sudo_the_cluster_runs_as_root_and_the_files_are_the_users(runner: 
     curl = (shutil.which("curl") or "", "-s", "--noproxy", "*", *until_routed)
     for host in ("kind-registry", runner.machine.address):
         assert "404 Not Found" in runner.machine.run(*curl, f"http://{host}/")
+    # The pod's own hostPort stands in for the registry's port on the runner.
+    from_pod = "kubectl exec web -- wget -qO- http://kind-registry/ 2>&1 || true"
+    until(lambda: "404 Not Found" in runner.step(from_pod))
     version = "kubectl get nodes -ojsonpath={..kubeletVersion}"
     assert runner.step(f"{version}; {version} --kubeconfig new/config") == "v1.35.0v1.31.0"
     assert runner.step("find out new .kube ! -user nobody; command -v kubectl") == (
@@ -151,6 +155,7 @@ def test_with_sudo_the_cluster_runs_as_root_and_the_files_are_the_users(runner: 
     runner.start_copy(registry="true")
     for host in ("kind-registry", runner.machine.address):
         assert "404 Not Found" in runner.machine.run(*curl, f"http://{host}/")
+    until(lambda: "404 Not Found" in runner.step(from_pod))
     assert runner.step("find prepared.tar .kube ! -user nobody") == ""
     assert runner.action("post").returncode == 0
     assert runner.step("kind get clusters; kind delete cluster; kind get clusters") == "kind\n"
