@@ -15,11 +15,13 @@ from typing import Any, NoReturn
 
 from pybernetes.cluster import data_dirs, hints, kubeconfig, preflight, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.formats import yaml_values
 from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import durations, releases
+from pybernetes.machinery.resource import Json
 from pybernetes.operations import activity, status
 from pybernetes.operations.doctor import pasting, startup
-from pybernetes.operations.kind import kind_release, kubeconfigs, sudo
+from pybernetes.operations.kind import internal, kind_release, kubeconfigs, sudo
 from pybernetes.operations.purge import purge
 from pybernetes.operations.up import stop
 
@@ -120,7 +122,7 @@ def build_parser() -> argparse.ArgumentParser:
             text = "file to update (default $KUBECONFIG or ~/.kube/config)"
             sub.add_argument("--kubeconfig", default="", metavar="FILE", help=text)
         if "internal" in flags:
-            sub.add_argument("--internal", action="store_true", help="ignored with a warning")
+            sub.add_argument("--internal", action="store_true", help="use the address for pods")
         if "nodes" in flags:
             sub.add_argument("--nodes", help="ignored with a warning: all nodes share images")
         return sub
@@ -202,12 +204,8 @@ def _existing(arguments: Arguments) -> ClusterSpec:
     spec = load(cluster.directory) if cluster else None
     if spec is None:
         raise ClusterError(f'no nodes found for cluster "{name}"')
-    for flag, reason in (
-        ("internal", "there is no Docker network, so the address is the host's"),
-        ("nodes", "all nodes share their images"),
-    ):
-        if getattr(arguments, flag, None):
-            _log(arguments, f"WARNING: --{flag} is ignored: {reason}")
+    if getattr(arguments, "nodes", None):
+        _log(arguments, "WARNING: --nodes is ignored: all nodes share their images")
     return spec
 
 
@@ -310,13 +308,20 @@ def _list(arguments: Arguments, names: list[str], if_none: str) -> None:
         _log(arguments, if_none)
 
 
+def _kubeconfig_tree(arguments: Arguments, spec: ClusterSpec) -> Json:
+    if arguments.internal:
+        return internal.kubeconfig_tree(spec, lambda text: _log(arguments, f"WARNING: {text}"))
+    return kubeconfig.admin_tree(spec)
+
+
 def _get_kubeconfig(arguments: Arguments) -> None:
-    print(kubeconfig.render(_existing(arguments)), end="")
+    tree = _kubeconfig_tree(arguments, _existing(arguments))
+    print(yaml_values.dump(tree), end="")
 
 
 def _export_kubeconfig(arguments: Arguments) -> None:
     spec = _existing(arguments)
-    kubeconfigs.add(kubeconfigs.target(arguments.kubeconfig), kubeconfig.admin_tree(spec))
+    kubeconfigs.add(kubeconfigs.target(arguments.kubeconfig), _kubeconfig_tree(arguments, spec))
     _log(arguments, f'Set kubectl context to "{spec.context}"')
 
 

@@ -19,7 +19,7 @@ from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up
-from . import config, containerd, kind_release, release
+from . import config, containerd, coredns, kind_release, release
 
 SETTINGS = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
@@ -196,15 +196,19 @@ def start(
 
 
 async def _finish(spec: ClusterSpec, cluster: config.Cluster) -> None:
-    """Label the nodes, which cannot set their own role label; wait for the mirror pods."""
+    """Create kind's objects, label the nodes and wait for the mirror pods.
+
+    A node cannot set its own role label.
+    """
     from pybernetes.api.apps_v1 import Deployment
-    from pybernetes.api.core_v1 import Namespace, Node, Pod
+    from pybernetes.api.core_v1 import ConfigMap, Namespace, Node, Pod
     from pybernetes.client.connect import connect
 
     from .mirror_pods import ADDONS, COMPONENTS, STORAGE_NAMESPACE, deployment_of
 
     async with connect(spec.kubeconfig) as client:
         await client.create(Namespace, {"metadata": {"name": STORAGE_NAMESPACE}})
+        await client.create(ConfigMap, coredns.config_map(spec.cluster_domain), coredns.NAMESPACE)
         for addon in ADDONS:
             await client.create(Deployment, deployment_of(addon), addon.namespace)
         for index in range(len(cluster.nodes)):

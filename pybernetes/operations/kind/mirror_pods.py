@@ -42,6 +42,7 @@ COMPONENTS = (
     _control_plane("kube-controller-manager", "controller"),
     _control_plane("kube-scheduler", "scheduler"),
     Component("kube-proxy", "proxy", {"k8s-app": "kube-proxy"}),
+    Component("kindnet", "proxy", {"app": "kindnet", "k8s-app": "kindnet", "tier": "node"}),
 )
 ADDONS = (
     Component("coredns", "proxy", {"k8s-app": "kube-dns"}),

@@ -113,6 +113,17 @@ def test_clusters_nodes_and_contexts_are_named_as_in_kind(user: User) -> None:
     assert "metrics.k8s.io" not in user.kubectl("api-versions")
 
 
+@pytest.mark.quick
+def test_kube_system_has_what_test_frameworks_and_scripts_look_for(user: User) -> None:
+    for selector, count in (
+        ("component in (etcd,kube-apiserver,kube-controller-manager,kube-scheduler)", 4),
+        ("k8s-app in (kindnet,kube-dns,kube-proxy)", 3),
+    ):
+        assert len(user.kubectl("get pods -A -o name -l", selector).split()) == count
+    corefile = user.kubectl("-n kube-system get configmap/coredns -ojsonpath={.data.Corefile}")
+    assert "kubernetes cluster.local in-addr.arpa" in corefile
+
+
 @pytest.fixture(scope="module")
 def image(user: User) -> str:
     require("root", "busybox")
@@ -200,6 +211,7 @@ def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) 
     names = [
         "coredns",
         "etcd",
+        "kindnet",
         "kube-apiserver",
         "kube-controller-manager",
         "kube-proxy",

@@ -1,0 +1,32 @@
+"""The kubeconfig of `--internal`, which is for pods."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from ipaddress import ip_address
+
+from pybernetes.cluster import kubeconfig
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.resource import Json
+
+
+def kubeconfig_tree(spec: ClusterSpec, warn: Callable[[str], None]) -> Json:
+    """Return the administrator's kubeconfig with the server's address for pods.
+
+    Raises ClusterError if there is no such address.
+    """
+    address = spec.api_endpoint
+    if address != spec.api_address and spec.runtime == "fake":
+        raise ClusterError("--internal: the runtime `fake` has no network for pods")
+    if ip_address(address).is_loopback:
+        if spec.privileged:
+            raise ClusterError(
+                f"--internal: the cluster has no node, so its API server listens only on {address},"
+                " which pods cannot reach"
+            )
+        clients = "pods of rootless clusters" if address != spec.api_address else "its own pods"
+        warn(
+            f"--internal: the cluster is rootless, so only the host and {clients} reach {address}."
+            " For other pods and for Docker containers, set networking.apiServerAddress to an"
+            " address of the host"
+        )
+    return kubeconfig.admin_tree(replace(spec, api_address=address))
