@@ -80,20 +80,35 @@ install_kubectl() {
 }
 
 # Nodes use the runner's network, so one entry in /etc/hosts serves them and the job.
-start_registry() {
+name_registry() {
     local address="$INPUT_REGISTRY_NAME:$INPUT_REGISTRY_PORT" as_root=(sudo -n)
     [ "$EUID" != 0 ] || as_root=(env)
-    docker run --detach --restart=always --name="$INPUT_REGISTRY_NAME" \
-        --publish="$INPUT_REGISTRY_PORT:$INPUT_REGISTRY_PORT" \
-        --env="REGISTRY_HTTP_ADDR=:$INPUT_REGISTRY_PORT" \
-        --env="REGISTRY_STORAGE_DELETE_ENABLED=$INPUT_REGISTRY_ENABLE_DELETE" -- "$INPUT_REGISTRY_IMAGE"
-    echo "registry=$INPUT_REGISTRY_NAME" >>"$GITHUB_STATE"
     local entry="127.0.0.1 $INPUT_REGISTRY_NAME"
     grep -qxF -- "$entry" /etc/hosts || "${as_root[@]}" tee -a /etc/hosts <<<"$entry" ||
         fail "registry needs passwordless sudo, to add $INPUT_REGISTRY_NAME to /etc/hosts"
     echo "LOCAL_REGISTRY=$address" >>"$GITHUB_OUTPUT"
     local variable=PYBERNETES_NODEAGENT_INSECURE_REGISTRIES
     export "$variable=${!variable:+${!variable},}$address"
+}
+
+start_registry() {
+    local network=(--publish="$INPUT_REGISTRY_PORT:$INPUT_REGISTRY_PORT") runtime=
+    if [ "$INPUT_INSTALL_ONLY" = false ]; then
+        runtime=$(kubectl --kubeconfig="${INPUT_KUBECONFIG:-}" get nodes \
+            --output='jsonpath={..containerRuntimeVersion}')
+    fi
+    # Docker isolates its networks, so its pods may not reach a published port.
+    # On the host's network, registry:3 would also take its debug port.
+    if [[ $runtime == *docker://* ]]; then
+        network=(--network=host --env=REGISTRY_HTTP_DEBUG_ADDR=)
+    fi
+    docker run --detach --restart=always --name="$INPUT_REGISTRY_NAME" "${network[@]}" \
+        --env="REGISTRY_HTTP_ADDR=:$INPUT_REGISTRY_PORT" \
+        --env="REGISTRY_STORAGE_DELETE_ENABLED=$INPUT_REGISTRY_ENABLE_DELETE" -- "$INPUT_REGISTRY_IMAGE"
+    echo "registry=$INPUT_REGISTRY_NAME" >>"$GITHUB_STATE"
+    curl --silent --output /dev/null --noproxy '*' --max-time 5 --retry 30 --retry-delay 1 \
+        --retry-all-errors "http://127.0.0.1:$INPUT_REGISTRY_PORT/v2/" ||
+        echo "::warning::The registry does not answer on port $INPUT_REGISTRY_PORT."
 }
 
 # Root gets the variables that `kind` gives it, and none of the job's secrets.
@@ -142,9 +157,10 @@ install_kind
 install_kubectl
 load_br_netfilter
 echo "cluster=$INPUT_CLUSTER_NAME" >>"$GITHUB_STATE"
-[ "$INPUT_REGISTRY" = false ] || start_registry
+[ "$INPUT_REGISTRY" = false ] || name_registry
 if [ "$INPUT_INSTALL_ONLY" = false ]; then
     create_cluster
 elif [ -n "${INPUT_CONFIG:-}${INPUT_NODE_IMAGE:-}" ]; then
     echo "::warning::config and node_image have no effect with install_only."
 fi
+[ "$INPUT_REGISTRY" = false ] || start_registry

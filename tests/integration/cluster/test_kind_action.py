@@ -39,6 +39,7 @@ case ${!#} in
     https://dl.k8s.io/release/v1.35.0/*/kubectl) cat ~/kubectl ;;
     https://dl.k8s.io/release/v1.3[45].0/*/kubectl.sha256) sha256sum <~/kubectl | head -c64 ;;
     https://dl.k8s.io/release/v1.34.0/*/kubectl) echo damaged ;;
+    http://127.0.0.1:5000/v2/) ;;
     *) exit 22 ;;
 esac
 """
@@ -122,6 +123,7 @@ def test_with_sudo_the_cluster_runs_as_root_and_the_files_are_the_users(runner: 
     result = runner.action("main", config="my $(config)", registry="true")
     assert result.returncode == 0, result.stdout + result.stderr
     assert runner.lines("OUTPUT") == ["LOCAL_REGISTRY=kind-registry:5000"]
+    assert "--publish=5000:5000" in runner.lines("docker.log")[0].split()
     container = {
         "name": "web",
         "image": IMAGE,
