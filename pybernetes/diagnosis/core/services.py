@@ -149,7 +149,8 @@ def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
 
 def _selector_advice(inquiry: Inquiry, service: Service) -> tuple[list[str], Steps]:
     """Return the evidence and the steps for a selector that matches no pod."""
-    ref, selector = Ref.of(service), service.spec.selector
+    ref = Ref.of(service)
+    selector = service.spec.selector
     advice = "Correct the selector, or create pods that match it"
     general_step = steps.get(advice, ref.namespace, "pods", "--show-labels")
     if next(inquiry.once("searches", count)) >= SEARCHES_MAX:
@@ -182,7 +183,8 @@ def _labelled_at_runtime(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[
 
     Such are the labels that a pod has, although neither its template nor its controller sets them.
     """
-    snapshot, selector = inquiry.snapshot, service.spec.selector
+    snapshot = inquiry.snapshot
+    selector = service.spec.selector
     found = []
     for pod in islice(snapshot.list(Pod, service.metadata.namespace), CANDIDATES_MAX):
         pod_labels = pod.metadata.labels

@@ -1,4 +1,4 @@
-"""What the pods of a kind cluster reach: API servers, a local registry, and a zone of the Corefile."""
+"""What the pods of a kind cluster reach: API servers, a local registry, and added DNS zones."""
 
 import json
 import os

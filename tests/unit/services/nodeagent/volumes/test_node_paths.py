@@ -80,7 +80,8 @@ def test_a_rootless_node_keeps_a_path_that_it_cannot_create(kind: str, tmp_path:
 
 
 def test_other_volumes_find_such_a_path_only_once_it_exists(tmp_path: Path) -> None:
-    node, private = rootless_node(tmp_path), f"{tmp_path}/host-paths{UNWRITABLE}"
+    node = rootless_node(tmp_path)
+    private = f"{tmp_path}/host-paths{UNWRITABLE}"
     volumes = [Host("v", UNWRITABLE, "Directory"), Local("v", UNWRITABLE)]
     assert [*map(node.locate, volumes)] == volumes
     Path(private).mkdir(parents=True)
