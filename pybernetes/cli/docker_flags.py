@@ -28,13 +28,15 @@ def translate(words: Sequence[str]) -> list[str]:
     """Return a command line without the spellings of Docker that argparse cannot express."""
     if list(words[:2]) == ["buildx", "build"]:
         words = words[1:]
-    translated = []
+    translated: list[str] = []
     for word in words:
         flag, _, value = word.partition("=")
         if flag not in SWITCHES or value not in ("true", "false"):
             translated.append(word)
         elif value == "true":
             translated.append(flag)
+        else:  # the last one wins
+            translated = [earlier for earlier in translated if earlier != flag]
     return translated
 
 

@@ -54,6 +54,8 @@ class _PrintVersion(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> NoReturn:
         try:
             print(f"kind version {kind_release.reported()}")
+            if kind_release.requested():  # scripts parse stdout
+                print(_version_line(), file=sys.stderr)
         except ClusterError as error:
             parser.error(str(error))
         parser.exit()

@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from pybernetes.cluster import data_dirs
-from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.spec import KIND_LOGINS, ClusterError, ClusterSpec
 from pybernetes.engine.builder.bases import ImageSources
 from pybernetes.engine.images.built import open_user_images
 from pybernetes.engine.images.store import Store
@@ -50,12 +50,19 @@ def _registry_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSo
         always_pull=always_pull,
         insecure_registries=insecure_registries,
         mirrors=parsed_mirrors,
-        docker_login=_docker_login(spec),
+        docker_login=_registry_login(spec),
+        mirror_login=_docker_login(spec),
     )
 
 
 def _split_variable(env: Mapping[str, str], name: str) -> list[str]:
     return [item for item in env.get(name, "").split(",") if item]
+
+
+def _registry_login(spec: ClusterSpec | None) -> Path | None:
+    """Like `_docker_login`. But the logins of a kind config must not hide the user's."""
+    is_from_kind = spec is not None and Path(spec.docker_login).name == KIND_LOGINS
+    return _docker_login(None if is_from_kind else spec)
 
 
 def _docker_login(spec: ClusterSpec | None) -> Path | None:

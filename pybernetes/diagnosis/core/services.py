@@ -169,11 +169,11 @@ def _selector_advice(inquiry: Inquiry, service: Service) -> tuple[list[str], Ste
         return [], general_step
     owner, similar_labels = nearest
     evidence = [f"{owner.title} has similar labels: {labels.from_map(similar_labels)}"]
-    condition = f"If the Service is meant for {owner.title}"
-    if len(similar_labels) < len(selector):
-        dropped = abbreviate(selector.keys() - similar_labels.keys())
-        condition += f", and the application does not set {dropped} later"
-    advice = f"{condition}, change its selector"
+    missing = selector.keys() - {*similar_labels, *_POD_LABELS, *_REVISION_LABELS}
+    if missing and len(similar_labels) < len(selector):  # there may be no leader yet
+        advice = f"Unless the application sets {abbreviate(missing)} later, correct the selector"
+        return evidence, steps.get(advice, ref.namespace, "pods", "--show-labels")
+    advice = f"If the Service is meant for {owner.title}, change its selector"
     new_selector = str(labels.from_map(similar_labels))
     return evidence, steps.kubectl(advice, "set selector", ref, new_selector)
 

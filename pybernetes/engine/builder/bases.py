@@ -49,6 +49,8 @@ class ImageSources:
     """Pairs of a registry and the address of its mirror."""
     docker_login: Path | None = None
     """Docker's config.json."""
+    mirror_login: Path | None = None
+    """Such a file with the mirrors' logins."""
 
 
 class BaseImages:
@@ -164,6 +166,6 @@ class BaseImages:
             platform.machine(),
             insecure=self._sources.insecure_registries,
             mirrors=self._sources.mirrors,
-            docker_login=self._sources.docker_login,
+            docker_login=self._sources.mirror_login,
         )
         return await puller.pull(reference, logins)

@@ -46,15 +46,16 @@ def parse(address: str) -> Mirror:
     scheme, _, rest = address.rpartition("://")
     if scheme not in ("", "http", "https"):
         raise ValueError("the scheme must be http or https")
-    authority, _, path_and_query = rest.partition("/")
-    user_info, _, host = authority.rpartition("@")
+    authority, slash, after_authority = rest.partition("/")
+    user_info, _, after_login = authority.rpartition("@")
     user, _, password = user_info.partition(":")
-    path, _, query = path_and_query.partition("?")
+    host_and_path, _, query = (after_login + slash + after_authority).partition("?")
+    host, _, path = host_and_path.partition("/")
     if not host:
         raise ValueError("the mirror has no host")
-    if "@" in path_and_query:
+    if "@" in after_authority:
         raise ValueError('write "/" in a password as %2F')
-    if query not in ("", OVERRIDE_PATH) or "#" in path:
+    if query not in ("", OVERRIDE_PATH) or "#" in host_and_path:
         raise ValueError(f"only ?{OVERRIDE_PATH} may follow the path")
     components = [component for component in path.split("/") if component]
     if API_VERSION not in components and not query:
@@ -74,6 +75,18 @@ def mirrors_of(registry: str, addresses: Iterable[tuple[str, str]]) -> list[Mirr
     own = [address for name, address in pairs if name == registry]
     fallback = [address for name, address in pairs if name == ANY_REGISTRY]
     return [parse(address) for address in own or fallback]
+
+
+def belongs_to_registry(host: str, *, registry: str, mirror: str) -> bool:
+    """Return whether a host, such as a token service, is the registry's and not its mirror's."""
+    if host == registry:
+        return True
+    return _domain(host) == _domain(registry) and _domain(host) != _domain(mirror)
+
+
+def _domain(host: str) -> list[str]:
+    """Return the last two labels of a host's name."""
+    return host.partition(":")[0].split(".")[-2:]
 
 
 def without_login(text: str) -> str:

@@ -14,7 +14,8 @@ from pybernetes.formats.go_json import fields, first_value
 
 from ..core.logins import Login
 from ..core.manifests import ImageError
-from ..core.references import HUB, Reference
+from ..core.mirrors import belongs_to_registry
+from ..core.references import Reference
 from .registry_responses import read_document, read_error
 
 CLIENT_ID = "pybernetes"
@@ -43,7 +44,10 @@ class Authenticator:
         realm = URL(challenge.get("realm", ""))
         if realm.scheme not in ("http", "https"):
             raise ImageError(f"{registry} requires a token, but names no realm")
-        if _is_token_service_of(self._upstream, realm):
+        token_host = realm.host_port_subcomponent or ""
+        if self._upstream and belongs_to_registry(
+            token_host, registry=self._upstream, mirror=registry
+        ):
             login = None  # the mirror has passed on the registry's challenge
         if login and realm.scheme == "http" and refusal.url.scheme == "https":
             raise ImageError(f"{registry} asks for credentials to be sent to {realm} without TLS")
@@ -83,11 +87,6 @@ class Authenticator:
         if not token or not isinstance(token, str):
             raise ImageError(f"{realm} returned no token")
         return token
-
-
-def _is_token_service_of(registry: str, realm: URL) -> bool:
-    host = f"auth.{HUB}" if registry == HUB else registry
-    return host == realm.host_port_subcomponent
 
 
 def _bearer_challenge(refusal: aiohttp.ClientResponse) -> dict[str, str] | None:

@@ -17,12 +17,15 @@ import orjson
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.core.references import parse
 from pybernetes.machinery.resource import Json
+from pybernetes.services.nodeagent.runtime.docker import loaded
 
 from ..docker_loads import record_loaded
 from ..images import ctr_images
 from . import outside, parts
 
 PART: Final = "engine-images"
+LOADED_PART: Final = "loaded-images"
+"""A JSON list of Docker's saved images that were loaded, not pulled. Older archives lack it."""
 OCI_NAME: Final = "io.containerd.image.name"
 DIFFERENT: Final = (
     "These tags name other images now than when they were saved. They were left alone, so the copy"
@@ -50,9 +53,20 @@ def packed(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Fra
     export = (
         ("docker", "image", "save") if runtime == "docker" else (*ctr_images(spec), "export", "-")
     )
-    if names := sorted(_tags(spec, runtime).keys() & named):
-        for frame in parts.compressed(_output((*export, *names))):
-            yield PART, frame
+    tags = _tags(spec, runtime)
+    names = sorted(tags.keys() & named)
+    if not names:
+        return
+    for frame in parts.compressed(_output((*export, *names))):
+        yield PART, frame
+    loaded_names = [
+        name
+        for name in names
+        if loaded.is_recorded(spec.image_store, parse(name), f"sha256:{tags[name]}")
+    ]
+    if loaded_names:
+        for frame in parts.compressed([orjson.dumps(loaded_names)]):
+            yield LOADED_PART, frame
 
 
 def _tags(spec: ClusterSpec, runtime: str) -> dict[str, str]:
@@ -101,8 +115,11 @@ def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
         if saved.keys() - present.keys():
             images.load_image(spec, file.name, "")
     differing = [name for name in saved.keys() & present.keys() if present[name] not in saved[name]]
-    if runtime == "docker":  # the copy must not pull what the original had loaded
-        record_loaded(spec, sorted(saved.keys() & present.keys()))
+    if runtime == "docker" and LOADED_PART in source.places:
+        # The copy must not pull these either, although Docker had them before.
+        with parts.decoding():
+            loaded_names = orjson.loads(b"".join(source.contents(LOADED_PART)))
+        record_loaded(spec, sorted(present.keys() & loaded_names))
     return outside.listing(DIFFERENT, sorted(differing))
 
 

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import field
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
 from pybernetes.cluster.spec import KIND_LOGINS, ClusterSpec
 from pybernetes.engine.core import mirrors
@@ -58,17 +57,18 @@ def _add_mirror(registries: Registries, registry: str, endpoint: str) -> None:
     """Add an endpoint. Its path, if it has one, is the API's root as it stands."""
     try:
         mirror = mirrors.parse(endpoint)
-        url = urlsplit(endpoint if "://" in endpoint else f"//{endpoint}")
+        literal = mirrors.parse(f"{endpoint}?{mirrors.OVERRIDE_PATH}")
     except ValueError as error:
         raise ValueError(f"the mirror {mirrors.without_login(endpoint)}: {error}") from None
-    path = url.path.rstrip("/")
-    if path in ("", f"/{mirrors.API_VERSION}"):
-        address = url.netloc
-    elif path == mirror.api_root:
-        address = url.netloc + path
+    if literal.api_root in ("", f"/{mirrors.API_VERSION}"):
+        address = mirror.host
+    elif literal.api_root == mirror.api_root:
+        address = mirror.host + mirror.api_root
     else:
-        address = f"{url.netloc}{path}?{mirrors.OVERRIDE_PATH}"
+        address = f"{mirror.host}{literal.api_root}?{mirrors.OVERRIDE_PATH}"
     registries.mirrors.append(f"{registry}={address}")
+    if mirror.user:  # the address is stored in cluster.json, which must have no password
+        registries.auths[mirror.host] = {"username": mirror.user, "password": mirror.password}
     if mirror.allows_http:
         registries.insecure.append(mirror.host)
 

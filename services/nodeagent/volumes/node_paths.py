@@ -56,6 +56,18 @@ class NodePaths:
             raise setup_error(label(content), error) from error
         return content
 
+    def hidden(self, contents: Iterable[Content]) -> list[str]:
+        """Return the paths that `locate` replaces although the host may have them."""
+        if self._has_private:  # every path is then the node's own, unless the host shows it
+            return []
+        return [
+            content.path
+            for content in contents
+            if isinstance(content, Host | Local)
+            and self._needs_root(content)
+            and _is_forbidden(content.path)
+        ]
+
     def add_nested(
         self, bound: Sequence[BoundMount], mounts: Sequence[Mount], contents: Iterable[Content]
     ) -> list[BoundMount]:
@@ -111,6 +123,15 @@ class NodePaths:
                 if not os.path.lexists(point):
                     public_paths.create_mount_point(point, source=each.host_path)
         return private
+
+
+def _is_forbidden(path: str) -> bool:
+    """Whether this process may not find out if a path exists."""
+    try:
+        os.lstat(path)
+    except OSError as error:
+        return error.errno == errno.EACCES
+    return False
 
 
 def _can_create(path: Path) -> bool:

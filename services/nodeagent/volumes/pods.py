@@ -103,6 +103,8 @@ class PodVolumes:
         resolved = declared = [await self._located(pod, each, references) for each in declared]
         if self._node_paths.applies_to(declared):
             resolved = await in_thread(lambda: [*map(self._node_paths.locate, declared)])
+            if self.are_pending(pod):
+                await self._warn_of_hidden_paths(pod, declared)
         volume_paths = await self._prepare(pod, resolved)
         for volume in resolved:
             if isinstance(volume, Csi | Remote):
@@ -117,6 +119,14 @@ class PodVolumes:
                     volume_paths[volume.name] = await self._image(pod, volume, references)
         self.metrics.in_use(uid)
         return ReadyVolumes(declared=declared, resolved=resolved, paths=volume_paths)
+
+    async def _warn_of_hidden_paths(self, pod: Pod, declared: Sequence[Content]) -> None:
+        for path in await in_thread(self._node_paths.hidden, declared):
+            text = (
+                f"The node's user may not look up {path} on the host, so the pod gets the node's"
+                " own path instead"
+            )
+            self._recorder.event(pod, "Warning", "HostPathReplaced", text)
 
     async def bind(
         self, pod: Pod, container: Container, variables: Mapping[str, str], volumes: ReadyVolumes

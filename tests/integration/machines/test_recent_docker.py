@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.image_layers import busybox, image
+from tests.support.image_layers import Entry, busybox, image, layer
 from tests.support.image_registry import ImageRegistry
 from tests.support.local_cluster import PYBERNETES
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive, load_busybox
@@ -121,6 +121,32 @@ def test_built_and_loaded_images_are_not_pulled_even_after_a_restart(
     # Docker 28 reports no USER for this image, since a loaded one had its layer already.
     assert machine.kubectl("exec", "pulled", "--", "id", "-u") == "7\n"
     assert machine.run("docker", "ps", "--quiet", "--filter=status=created") == ""
+
+
+def test_a_copy_pulls_only_what_its_original_has_pulled(
+    machine: SystemdMachine, registry: ImageRegistry
+) -> None:
+    machine.pybernetes("up", "--nodes=1")
+    load_busybox(machine)
+    (machine.directory / "Dockerfile").write_text(DOCKERFILE)
+    built = f"{registry.host}/built"
+    pulled = f"{registry.host}/pulled"
+    machine.pybernetes("build", "-t", built, machine.directory)
+    other_layer = layer(Entry("other"))  # Docker 28 cannot save a layer that it had loaded before
+    registry.add("pulled:latest", image(other_layer, Cmd=["none"]))
+    machine.run("docker", "pull", pulled)
+    for name, reference in (("built", built), ("pulled", pulled)):
+        machine.kubectl("create", "deployment", name, f"--image={reference}", "--replicas=0")
+    archive = machine.directory / "saved.tar"
+    machine.pybernetes("save", archive)
+    machine.pybernetes("down", "--purge")
+
+    machine.pybernetes("up", f"--from={archive}")
+    assert "Pulling" not in run_pod(machine, "built", built)
+    machine.kubectl("delete", "pod/built")
+    registry.requests.clear()
+    machine.kubectl("run", "pulled", f"--image={pulled}")
+    until(lambda: any("/pulled/manifests/" in each.path for each in registry.requests))
 
 
 class Runner:

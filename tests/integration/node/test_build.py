@@ -294,7 +294,8 @@ def test_dockers_flags_that_cannot_change_the_image_are_accepted(project):
     image_id, no_output = build(f"--iidfile={project.context}/id")
     assert (image_id, no_output) == ((project.context / "id").read_text() + "\n", "")
     harmless = (
-        "--load --rm=false --force-rm=true --compress --progress=plain --network host --pull=false"
+        "--load --rm=false --force-rm=true --compress --progress=plain --network host"
+        " --pull --pull=false"
         f" --provenance=false --sbom=false --platform linux/{ARCHITECTURE} --output type=docker"
     )
     assert build(*harmless.split()) == (image_id, "")

@@ -4,8 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.pytest import Clusters
+from pybernetes.api.core_v1 import Event
+from pybernetes.pytest import Clusters, Pyb
 from tests.support.rootless_user import rootless_user
+from tests.support.waiting import until
 
 from .test_rootless_users import app_image, output, pod, started
 
@@ -18,6 +20,11 @@ def host_path(path: Path, kind: str = "") -> dict[str, dict[str, str]]:
     return {"hostPath": {"path": str(path), "type": kind}}
 
 
+def warned_pods(pyb: Pyb) -> set[str]:
+    events = pyb.list(Event)
+    return {each.involved_object.name for each in events if each.reason == "HostPathReplaced"}
+
+
 def test_a_path_that_only_root_can_create_is_the_nodes_own_and_outlasts_a_restart(
     pyb_factory: Clusters,
 ) -> None:
@@ -25,6 +32,9 @@ def test_a_path_that_only_root_can_create_is_the_nodes_own_and_outlasts_a_restar
         with started(user, pyb_factory, "--full") as pyb:
             user.load(app_image())
             output(pyb, pod("writer", "echo kept >/v/offsets", host_path(ROOTS_PATH)))
+            (user.home / "closed").mkdir(mode=0o700)
+            output(pyb, pod("hidden", "touch /v/x", host_path(user.home / "closed/data")))
+            until(lambda: warned_pods(pyb), {"hidden"})
             output(pyb, pod("own", "echo mine >/v/note", host_path(user.home / "new/dir")))
         with started(user, pyb_factory) as pyb:
             reader = pod("reader", "cat /v/offsets", host_path(ROOTS_PATH, "Directory"))

@@ -150,6 +150,7 @@ class DockerRuntime(ContainerRuntime):
             if self.fault:
                 log.info("Docker event stream resumed")
             self.fault = ""
+            self._sandboxes.default_limits = ""
             for uid in await self.pods():
                 self._on_change(uid)
             async for line in response.content:

@@ -34,6 +34,8 @@ class DockerSandboxes:
         """Whether the engine has user namespace remapping."""
         self.has_selinux = False
         """Whether the engine confines containers with SELinux."""
+        self.default_limits = ""
+        """The cached result of `process_limits`; a restart of the engine may change it."""
 
     async def observe(self, uid: str, entry: Mapping[str, Any]) -> Sandbox | None:
         """Return the Sandbox for a list entry, if it runs and its network setup finished."""
@@ -99,11 +101,13 @@ class DockerSandboxes:
         raise ConnectionRefusedError("the pod sandbox no longer exists")
 
     async def process_limits(self, uid: str) -> str:
-        """Return /proc/PID/limits of a pod's pause container; empty if it does not run."""
+        """Return /proc/PID/limits of a pause container; empty if this pod's does not run."""
+        if self.default_limits:
+            return self.default_limits
         for each in await self._list(uid):
             if each["State"] == "running":
-                return read_proc_file(await self._pid(each["Id"]), "limits") or ""
-        return ""
+                self.default_limits = read_proc_file(await self._pid(each["Id"]), "limits") or ""
+        return self.default_limits
 
     async def _pid(self, container: str) -> int:
         return int((await self._containers.show(container))["State"]["Pid"])

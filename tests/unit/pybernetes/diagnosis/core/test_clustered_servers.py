@@ -34,9 +34,12 @@ def test_a_label_that_the_application_sets_stays_in_the_selector(selector):
     )
 
 
-def test_a_label_that_no_pod_has_yet_is_dropped_only_with_a_caution():
+def test_a_label_that_no_pod_has_yet_is_not_dropped():
     finding = advice_for_selector(TEMPLATE_LABELS | {"active": "true"}, {})
-    assert "and the application does not set active later, change its selector" in finding.next
+    assert finding.next == (
+        "Unless the application sets active later, correct the selector:"
+        " kubectl -n shop get pods --show-labels"
+    )
 
 
 @pytest.mark.parametrize("key", ["component", "controller-revision-hash"])

@@ -34,6 +34,12 @@ def test_an_invalid_endpoint_is_named_without_its_password() -> None:
         containerd.parse([f'{HEADER}mirrors.a.endpoint = ["ftp://jo:secret@m.test"]'])
 
 
+def test_a_login_in_an_endpoint_is_kept_out_of_the_mirrors_address() -> None:
+    registries = containerd.parse([f'{HEADER}mirrors.a.endpoint = ["https://jo:1?#@m.test/v2/x"]'])
+    assert registries.mirrors == ["a=m.test/v2/x"]
+    assert registries.auths == {"m.test": {"username": "jo", "password": "1?#"}}
+
+
 def test_logins_are_saved_in_a_private_file(tmp_path: Path) -> None:
     patch = f"""{HEADER}
     configs."m.test:5000".auth = {{username = "jo", password = "secret", email = "jo@m.test"}}
