@@ -1,35 +1,43 @@
 r"""Go-compatible regular expressions: no look-around, and linear matching time.
 
-Go's package is modelled on RE2; syntax that differs between Go, RE2 and the Python binding is
+Go's package is modelled on RE2; syntax that differs between Go, RE2 and its Python bindings is
 translated. `$` matches only the end of the text, and `\d`, `\w` and `\s` are ASCII. Source:
 https://pkg.go.dev/regexp/syntax.
 """
 
 import re
+from collections.abc import Iterator
 from contextlib import suppress
+from itertools import accumulate, groupby
 from typing import Any, Final, Protocol
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
 
+from . import re2_bindings
+from .re2_bindings import Re2Error
+
 _PROGRAM_BYTES: Final = (8 << 10, 64 << 10, 1 << 20, 8 << 20)
 """Size classes of compiled patterns, up to RE2's limit."""
 
 _ESCAPE: Final = re.compile(
-    r"\\(?:x\{(?P<hex>[0-9A-Fa-f]+)\}|Q(?P<quoted>.*?)(?:\\E|\Z)|(?P<refused>[1-9CZ])|.|(?P<end>\Z))"
-    r"|\(\?<(?=[A-Za-z_])",
+    r"\\(?:x\{(?P<hex>[0-9A-Fa-f]+)\}|(?P<octal>0[0-7]{0,2}|[1-7][0-7]{1,2})"
+    r"|Q(?P<quoted>.*?)(?:\\E|\Z)|(?P<refused>[1-9CZ])|.|(?P<end>\Z))",
     re.DOTALL,
 )
+_CLASS_MEMBER: Final = r"\[:\^?[a-z]++:\]|\\Q.*?(?:\\E|\Z)|\\.|[^\]]"
+_CLASS: Final = rf"(?P<class>\[\^?+\]?+(?:{_CLASS_MEMBER})*+)(?P<closed>\])?"
+_GROUP: Final = r"\(\?(?:P?<(?P<name>\w++)>|(?P<behind><[=!]))"
+_TOKEN: Final = re.compile(f"{_ESCAPE.pattern}|{_CLASS}|{_GROUP}", re.DOTALL)
+"""The syntax that Go and the two bindings do not all treat alike."""
 _GO_MESSAGES: Final = {
     "bad repetition operator": "invalid nested repetition operator",
     "invalid named capture group": "invalid named capture",
     "invalid perl operator": "invalid or unsupported Perl syntax",
     "invalid repetition size": "invalid repeat count",
-    "missing )": "missing closing )",
     "missing ]": "missing closing ]",
     "no argument for repetition operator": "missing argument to repetition operator",
     "pattern too large - compile failed": "expression too large",
-    "unexpected end of regular expression": "missing closing ]",
 }
 """Maps RE2's error messages to Go's."""
 
@@ -47,12 +55,8 @@ class Regexp(Protocol):
         """Return the first match, or None."""
         ...
 
-    def fullmatch(self, text: str) -> Any:
-        """Return the match of the whole text, or None."""
-        ...
-
     def finditer(self, text: str) -> Any:
-        """Return every match."""
+        """Return every match. The bindings repeat some empty ones: use `matches`."""
         ...
 
 
@@ -69,49 +73,41 @@ def compile(pattern: str) -> Regexp:
     return compiled
 
 
+def matches(regexp: Regexp, text: str) -> Iterator[Any]:
+    """Yield every match, at most one for each position."""
+    # After an empty match, pyre2 advances by one byte, which may be inside a character.
+    for _, at_position in groupby(regexp.finditer(text), lambda match: match.start()):
+        *_, last = at_position
+        yield last
+
+
 def fits(pattern: str, bytes_max: int) -> bool:
     """Return whether a valid pattern compiles within this much memory.
 
     The time to match one character grows with the size of the compiled program.
     """
-    import re2
-
-    re2.set_fallback_notification(re2.FALLBACK_EXCEPTION)
-    unique = f"(?P<fits{bytes_max}>)"  # the binding's cache ignores max_mem
     try:
-        re2.compile(_ESCAPE.sub(_translated, pattern) + unique, re2.ASCII, max_mem=bytes_max)
-    except re2.error:
+        re2_bindings.compile(_TOKEN.sub(_translated, pattern), bytes_max)
+    except Re2Error:
         return False
-    finally:
-        re2.purge()
     return True
 
 
 def _compile(pattern: str) -> Regexp | _CompileError:
-    import re2  # few processes need it
-
-    re2.set_fallback_notification(re2.FALLBACK_EXCEPTION)
     try:
-        translated = _ESCAPE.sub(_translated, pattern)
+        translated = _TOKEN.sub(_translated, pattern)
     except RegexpError as error:
         return _CompileError(str(error))
     try:
-        compiled: Regexp = re2.compile(translated, re2.ASCII)
-        re2.purge()  # the binding's own cache keeps patterns of any size
+        compiled: Regexp = re2_bindings.compile(translated)
         return compiled
-    except (re2.error, OverflowError) as error:
-        reason = str(error)
-    if reason.startswith("missing )"):  # RE2 also reports this for an extra ")"
-        with suppress(re2.error):
-            re2.compile(f"({translated}", re2.ASCII)
-            re2.purge()
-            return _CompileError(_message("unexpected )", pattern))
-    return _CompileError(_go_message(reason, pattern))
+    except Re2Error as error:
+        return _CompileError(_go_message(str(error), pattern))
 
 
 def _program_bytes(pattern: str) -> int:
     """Estimate a compiled pattern's memory, which the binding does not report."""
-    with suppress(RegexpError, OverflowError):
+    with suppress(RegexpError):
         for size in _PROGRAM_BYTES:
             if fits(pattern, size):
                 return size
@@ -121,7 +117,27 @@ def _program_bytes(pattern: str) -> int:
 _compile_cached = memoized(_compile, _program_bytes)
 
 
-def _translated(match: re.Match[str]) -> str:
+def _translated(token: re.Match[str]) -> str:
+    if token["class"]:
+        if not token["closed"]:
+            raise RegexpError(_message("missing closing ]", token[0]))
+        return _ESCAPE.sub(_translated_in_class, token[0])
+    if token["behind"]:
+        raise RegexpError(_message("invalid or unsupported Perl syntax", "(?<"))
+    if name := token["name"]:
+        if not name.isascii():
+            raise RegexpError(_message("invalid named capture", token[0]))
+        return f"(?P<{name}>"
+    return _translated_escape(token)
+
+
+def _translated_in_class(match: re.Match[str]) -> str:
+    if match[0] == r"\b":  # Go and google-re2 refuse it, but a stored CRD may have it
+        return r"\x08"
+    return _translated_escape(match)
+
+
+def _translated_escape(match: re.Match[str]) -> str:
     if match["refused"]:
         raise RegexpError(_message("invalid escape sequence", match[0]))
     if match["end"] is not None:
@@ -131,14 +147,26 @@ def _translated(match: re.Match[str]) -> str:
         if code > 0x10FFFF:
             raise RegexpError(_message("invalid escape sequence", match[0]))
         return re.escape(chr(code))
+    if match["octal"]:
+        return re.escape(chr(int(match["octal"], 8)))
     if match["quoted"] is not None:
         return re.escape(match["quoted"])
-    return "(?P<" if match[0] == "(?<" else match[0]
+    return match[0]
 
 
 def _go_message(message: str, pattern: str) -> str:
     reason, _, fragment = message.partition(": ")
+    if reason in ("missing )", "unexpected )"):  # pyre2 reports the first for both
+        reason = "unexpected )" if _closes_no_group(pattern) else "missing closing )"
+        return _message(reason, pattern)
     return _message(_GO_MESSAGES.get(reason, reason), fragment or pattern)
+
+
+def _closes_no_group(pattern: str) -> bool:
+    """Return whether some ")" has no "(" before it."""
+    structure = _TOKEN.sub(lambda token: "(" if token["name"] else "", pattern)
+    steps = (1 if each == "(" else -1 for each in re.findall("[()]", structure))
+    return any(depth < 0 for depth in accumulate(steps))
 
 
 def _message(reason: str, fragment: str) -> str:

@@ -32,7 +32,7 @@ def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     """Return up to `limit` matches, skipping an empty match adjacent to the previous one."""
     matches: list[str] = []
     end = -1
-    for match in _compiled(pattern).finditer(text):
+    for match in regexps.matches(_compiled(pattern), text):
         if len(matches) == limit:
             break
         if match[0] or match.start() != end:

@@ -21,6 +21,11 @@ from pybernetes.formats import regexps
         (r"^\p{Greek}$", "α", True),
         (r"^a{,2}$", "a{,2}", True),
         (r"^\\Z$", r"\Z", True),
+        (r"^\0\012[\101]$", "\0\nA", True),
+        (r"^[(?<a>]$", "P", False),
+        (r"^[(?<=]+$", "(?<=", True),
+        (r"^[][:digit:]]+$", "]1", True),
+        (r"^[\b]$", "\b", True),
     ],
 )
 def test_patterns_match_as_in_go(pattern: str, text: str, matches: bool) -> None:
@@ -33,6 +38,13 @@ def test_patterns_match_as_in_go(pattern: str, text: str, matches: bool) -> None
         ("(a", "missing closing ): `(a`"),
         ("a)", "unexpected ): `a)`"),
         ("[a", "missing closing ]: `[a`"),
+        ("))", "unexpected ): `))`"),
+        (r"(?<n>[)]\)", r"missing closing ): `(?<n>[)]\)`"),
+        ("a[]", "missing closing ]: `[]`"),
+        ("(?<!a)", "invalid or unsupported Perl syntax: `(?<`"),
+        ("(?P<é>a)", "invalid named capture: `(?P<é>`"),
+        (r"\é", r"invalid escape sequence: `\é`"),
+        (r"\pL{1000}\pL{1000}", r"expression too large: `\pL{1000}\pL{1000}`"),
         ("a**", "invalid nested repetition operator: `**`"),
         ("*a", "missing argument to repetition operator: `*`"),
         ("a{1001}", "invalid repeat count: `{1001}`"),
@@ -51,3 +63,20 @@ def test_invalid_pattern_has_go_error_message(pattern: str, why: str) -> None:
 
 def test_matching_has_no_catastrophic_backtracking() -> None:
     assert regexps.compile("^(a+)+$").search("a" * 50_000 + "b") is None
+
+
+@pytest.mark.parametrize(
+    ("pattern", "text", "spans"),
+    [("a*", "éa", [(0, 0), (1, 2), (2, 2)]), ("$", "ab", [(2, 2)]), ("", "é", [(0, 0), (1, 1)])],
+)
+def test_each_position_has_at_most_one_match(pattern: str, text: str, spans: list) -> None:
+    assert [each.span() for each in regexps.matches(regexps.compile(pattern), text)] == spans
+
+
+def test_a_pattern_fits_if_its_program_does() -> None:
+    assert [regexps.fits(r"\w{1000}", size) for size in (1 << 20, 8 << 10)] == [True, False]
+
+
+def test_an_invalid_pattern_is_not_logged(capfd: pytest.CaptureFixture[str]) -> None:
+    assert not regexps.fits("(", 8 << 10)
+    assert capfd.readouterr().err == ""
