@@ -20,6 +20,7 @@ from pybernetes.cluster import (
     moves,
     networks,
     old_proxy,
+    overwritten_modules,
     platforms,
     ports,
     preflight,
@@ -285,6 +286,8 @@ def prepare(
     preflight.check(spec, listening)
     for name in launch.overridden(spec, os.environ):
         print(f"Warning: {name} is ignored: `up` sets this flag", file=sys.stderr)
+    for conflict in overwritten_modules.find():
+        print(f"Warning: {conflict.cause}. Fix: {conflict.fix}", file=sys.stderr)
     spec.data_dir.chmod(0o700)  # the user may have created the directory
     if spec != saved or not moves.is_recorded(spec.data_dir):
         save(spec)

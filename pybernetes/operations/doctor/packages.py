@@ -11,17 +11,22 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
+from pybernetes.cluster import overwritten_modules
+
 from .checks import ERROR, OK, WARNING, Check
 
 
 def checks() -> list[Check]:
-    """Return an error for each unmet requirement, or else one check."""
+    """Return an error for each unmet requirement and each overwritten module, or else one check."""
     try:
         package = metadata.distribution("pybernetes")
     except metadata.PackageNotFoundError:
         cause = "Pybernetes is not installed as a package, so its requirements are unknown"
         return [Check("packages", WARNING, cause, _install(str(Path(__file__).parents[3])))]
-    return [*_unmet(package, set())] or [Check("packages", OK, "all have supported versions")]
+    errors = list(_unmet(package, set()))
+    for conflict in overwritten_modules.find():
+        errors.append(Check("packages", ERROR, conflict.cause, conflict.fix))
+    return errors or [Check("packages", OK, "all have supported versions")]
 
 
 def _install(requirement: str) -> str:
