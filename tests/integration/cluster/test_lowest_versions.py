@@ -25,6 +25,7 @@ SMOKE_TESTS = (
     "integration/apiserver/test_typed_grpc_streams.py::test_streams_carry_data_in_both_directions",
     "integration/network/test_ingress.py::test_basic_auth_follows_its_secret",
     "property/test_scheduler_columns.py",
+    "unit/pybernetes/component/test_proxy_connections.py",
     "unit/services/proxy/core/gateway/test_passwords.py",
 )
 
