@@ -23,17 +23,8 @@ check_version() {
         fail "version must be a release of kind, such as v0.31.0"
 }
 
-# A job may have put an older Python first on the PATH.
 install_once() {
-    [ ! -e "$home/bin/pybernetes" ] || return 0
-    local python check='import ensurepip, sys; sys.exit(sys.version_info < (3, 11))'
-    for python in python3 /usr/bin/python3 "${RUNNER_TOOL_CACHE:-}"/Python/3.*/*/bin/python3; do
-        if "$python" -c "$check" 2>/dev/null; then
-            install_pybernetes "$python" "$(dirname -- "$here")"
-            return
-        fi
-    done
-    fail "Pybernetes needs Python 3.11 or newer, with venv. Add actions/setup-python before this step."
+    [ -e "$home/bin/pybernetes" ] || install_pybernetes python3 "$(dirname -- "$here")"
 }
 
 # Sets `use_sudo`. The settings are in a script, so that they hold for every later caller of `kind`.

@@ -8,10 +8,30 @@ fail() {
     exit 1
 }
 
-# Arguments: a Python, and the repository's directory.
+# Sets `python`. Argument: the Python to use. `python3` may be too old, as on Ubuntu 22.04, and then
+# stands for any other. One with ensurepip is preferred, because only that can fall back on pip.
+choose_python() {
+    local candidates=("$1") modules
+    if [ "$1" = python3 ]; then
+        candidates+=(/usr/bin/python3 "${RUNNER_TOOL_CACHE:-}"/Python/3.*/*/bin/python3)
+        candidates+=(python3.{11..15})
+    fi
+    for modules in "ensurepip, sys" sys; do
+        for python in "${candidates[@]}"; do
+            if "$python" -I -c "import $modules; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then
+                return
+            fi
+        done
+    done
+    fail "Pybernetes needs Python 3.11 or newer, and $1 is older or missing." \
+        "Add actions/setup-python before this step."
+}
+
+# Arguments: a Python as for `choose_python`, and the repository's directory.
 install_pybernetes() {
-    "$1" -m venv "$home/venv"
-    "$home/venv/bin/pip" install --quiet --disable-pip-version-check "$2"
+    local python
+    choose_python "$1"
+    "$python" "$2/tools/install" "$home/venv" || fail "Cannot install Pybernetes."
     mkdir -p "$home/bin"
     ln -sf "$home/venv/bin/pybernetes" "$home/bin/pybernetes"
     ln -sf "$home/venv/bin/pybernetes" "$home/bin/kind"

@@ -77,6 +77,23 @@ def test_an_input_without_effect_on_a_copy_is_refused(
         run_step(STEPS[-1], {"from": "prepared.tar", name: value}, env)
 
 
+@pytest.mark.quick
+def test_another_python_is_found_only_in_place_of_python3(tmp_path: Path) -> None:
+    too_old = tmp_path / "python3"
+    too_old.write_text("#!/bin/sh\nexit 1")
+    too_old.chmod(0o755)
+    cached = tmp_path / "Python/3.12.1/arm64/bin/python3"
+    cached.parent.mkdir(parents=True)
+    cached.symlink_to(Path(sys.executable).resolve())
+    env = dict.fromkeys(("HOME", "RUNNER_TEMP", "RUNNER_TOOL_CACHE"), str(tmp_path))
+    env["PATH"] = f"{tmp_path}:{os.environ['PATH']}"
+    choose = f"source {ROOT}/kind-action/runner.sh; choose_python"
+    found = run_script(f'{choose} python3; echo -n "$python"', env)
+    assert found in ("/usr/bin/python3", str(cached))
+    with pytest.raises(AssertionError, match=f"::error::.* 3.11 or newer, and {too_old} is older"):
+        run_script(f"{choose} {too_old}", env)
+
+
 @pytest.fixture
 def project(tmp_path: Path) -> dict[str, str]:
     """The environment of a job in the project of docs/ci.md, which can be prepared only once."""
@@ -98,10 +115,11 @@ def test_the_steps_install_the_package_create_a_cluster_and_then_a_copy(
     files = {name: tmp_path / name for name in ("GITHUB_PATH", "GITHUB_ENV")}
     env = project | {"RUNNER_TEMP": str(tmp_path)}
     env |= {name: str(file) for name, file in files.items()}
-    # No network: dependencies come from this environment. The last two pip settings are inverted.
+    # No network: dependencies come from this environment. Only pip has such settings, so this is
+    # the test of the fallback. The last one is inverted.
     env |= {"PYTHONPATH": sysconfig.get_path("purelib"), "PIP_NO_INDEX": "1"}
     env |= {"PIP_IGNORE_INSTALLED": "1", "PIP_NO_DEPS": "1"}
-    env |= {"PIP_NO_BUILD_ISOLATION": "0", "PIP_NO_COMPILE": "0"}
+    env |= {"PIP_NO_BUILD_ISOLATION": "0"}
     try:
         for step in STEPS:
             run_step(step, inputs | {"kubernetes_version": "latest"}, env)

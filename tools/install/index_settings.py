@@ -1,0 +1,219 @@
+"""The user's package index, proxy and CA. pip and uv do not read each other's settings.
+
+Sources: https://pip.pypa.io/en/stable/topics/configuration/ and
+https://docs.astral.sh/uv/concepts/configuration-files/.
+"""
+
+import configparser
+import os
+import sys
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+Environment = Mapping[str, str]
+
+PYPI = "https://pypi.org/simple"
+UV_VARIABLES = {
+    "index-url": ("UV_DEFAULT_INDEX",),
+    "extra-index-url": ("UV_EXTRA_INDEX_URL",),
+    "trusted-host": ("UV_INSECURE_HOST",),
+    "cert": ("SSL_CERT_FILE",),
+    "client-cert": ("SSL_CLIENT_CERT",),
+    "proxy": ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"),
+    "timeout": ("UV_HTTP_TIMEOUT",),
+    "default-timeout": ("UV_HTTP_TIMEOUT",),
+    "retries": ("UV_HTTP_RETRIES",),
+}
+"""uv's variables for each setting of pip. Flags would show passwords in the process list."""
+UV_FLAGS = {"find-links": "--find-links", "constraint": "--constraints"}
+UV_SWITCHES = {"no-index": "--no-index", "no-cache-dir": "--no-cache"}
+IRRELEVANT_TO_UV = {
+    "break-system-packages",
+    "cache-dir",
+    "disable-pip-version-check",
+    "index",  # only for `pip search`
+    "no-color",
+    "no-input",
+    "no-python-version-warning",
+    "no-warn-script-location",
+    "progress-bar",
+    "quiet",
+    "require-virtualenv",
+    "root-user-action",
+    "verbose",
+}
+"""These change neither what is installed nor where it comes from."""
+TRUE = ("y", "yes", "t", "true", "on", "1")
+
+
+class Settings(NamedTuple):
+    """Both tools' settings, under the names of pip's options."""
+
+    of_pip: dict[str, str]
+    of_uv: dict[str, str]
+
+    @property
+    def merged(self) -> dict[str, str]:
+        """What pip gets. Its own settings win."""
+        return self.of_uv | self.of_pip
+
+
+def read(environment: Environment) -> Settings:
+    """Read the variables and files of both tools. Raises ValueError if a file is invalid."""
+    return Settings(_read_pip(environment), _read_uv(environment))
+
+
+def obstacle_to_uv(settings: Settings) -> str:
+    """Return why uv might not do what the user has told pip; empty if it would."""
+    if sys.platform != "linux":
+        return "pip's settings are translated for uv only on Linux"
+    known = {*UV_VARIABLES, *UV_FLAGS, *UV_SWITCHES, *IRRELEVANT_TO_UV}
+    if unknown := sorted(settings.of_pip.keys() - known):
+        return f"only pip has these settings: {', '.join(unknown)}"
+    return ""
+
+
+def index_url(settings: Settings) -> str | None:
+    """Return the main index, or None if the user wants none to be used."""
+    if settings.merged.get("no-index", "").lower() in TRUE:
+        return None
+    return settings.merged.get("index-url", PYPI)
+
+
+def pip_environment(settings: Settings, environment: Environment) -> dict[str, str]:
+    """Return the environment in which the pip of any virtualenv has these settings."""
+    variables = dict(environment)
+    for name, value in settings.merged.items():
+        variables[f"PIP_{name.upper().replace('-', '_')}"] = value
+    return variables
+
+
+def uv_environment(settings: Settings, environment: Environment) -> dict[str, str]:
+    """Return the environment in which uv has pip's settings, before its own."""
+    variables = dict(environment)
+    variables.setdefault("UV_SYSTEM_CERTS", "true")  # pip trusts the system's CAs
+    for name in ("CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE"):
+        if environment.get(name):
+            variables["SSL_CERT_FILE"] = os.path.abspath(environment[name])
+    if "extra-index-url" in settings.of_pip:
+        variables["UV_INDEX_STRATEGY"] = "unsafe-best-match"  # pip looks in every index
+    for name, value in settings.of_pip.items():
+        for variable in UV_VARIABLES.get(name, ()):
+            variables[variable] = " ".join(_words(value))
+    return variables
+
+
+def uv_flags(settings: Settings) -> list[str]:
+    """Return the flags for those settings of pip that `uv_environment` leaves out."""
+    flags = []
+    for name, value in settings.of_pip.items():
+        if name in UV_FLAGS:
+            flags += [f"{UV_FLAGS[name]}={word}" for word in _words(value)]
+        elif name in UV_SWITCHES and value.lower() in TRUE:
+            flags.append(UV_SWITCHES[name])
+    return flags
+
+
+def _words(value: str) -> list[str]:
+    """Split a list, and make its paths absolute: uv runs in another directory."""
+    words = map(os.path.expanduser, value.split())
+    return [os.path.abspath(word) if os.path.exists(word) else word for word in words]
+
+
+def _read_pip(environment: Environment) -> dict[str, str]:
+    sections: dict[str, dict[str, str]] = {"global": {}, "install": {}}
+    for file in _pip_files(environment):
+        parser = configparser.RawConfigParser()
+        try:
+            parser.read(file)
+        except configparser.Error:  # its message quotes the line, which may hold a password
+            raise ValueError(f"{file} is not a valid configuration file of pip") from None
+        for section in filter(parser.has_section, sections):
+            sections[section] |= {_option(name): value for name, value in parser.items(section)}
+    variables = {
+        _option(name.removeprefix("PIP_")): value
+        for name, value in environment.items()
+        if name.startswith("PIP_") and name not in ("PIP_CONFIG_FILE", "PIP_VERSION")
+    }
+    settings: dict[str, str] = {}
+    for source in (*sections.values(), variables):
+        settings |= {name: value for name, value in source.items() if value}
+    return settings
+
+
+def _option(name: str) -> str:
+    return name.lower().replace("_", "-").removeprefix("--")
+
+
+def _pip_files(environment: Environment) -> list[Path]:
+    """Return pip's configuration files on Linux. A later one wins."""
+    named = environment.get("PIP_CONFIG_FILE", "")
+    if named == os.devnull:
+        return []
+    files = [directory / "pip/pip.conf" for directory in _system_directories(environment)]
+    files.append(Path("/etc/pip.conf"))
+    if not os.path.exists(named):
+        files.append(_home(environment) / ".pip/pip.conf")
+        files.append(_user_directory(environment) / "pip/pip.conf")
+    files.append(Path(sys.prefix, "pip.conf"))
+    if named:
+        files.append(Path(named))
+    return files
+
+
+def _read_uv(environment: Environment) -> dict[str, str]:
+    """Return what pip must know, so that it asks no index that uv would not."""
+    settings: dict[str, str] = {}
+    for file in filter(os.path.isfile, _uv_files(environment)):
+        try:
+            document = tomllib.loads(file.read_text(encoding="utf-8"))
+        except tomllib.TOMLDecodeError as error:
+            raise ValueError(f"{file} is not valid TOML: {error}") from None
+        settings |= _from_uv_table(document)
+        settings |= _from_uv_table(document.get("pip", {}))
+    if index := environment.get("UV_DEFAULT_INDEX") or environment.get("UV_INDEX_URL"):
+        name, _, url = index.partition("=")
+        is_named = ":" not in name and url != ""
+        settings["index-url"] = url if is_named else index
+    if environment.get("UV_OFFLINE", "").lower() in TRUE:
+        settings["no-index"] = "true"
+    return settings
+
+
+def _from_uv_table(table: dict[str, Any]) -> dict[str, str]:
+    settings = {}
+    if "index-url" in table:
+        settings["index-url"] = table["index-url"]
+    for index in table.get("index", ()):
+        if index.get("default"):
+            settings["index-url"] = index["url"]
+    if table.get("no-index") or table.get("offline"):
+        settings["no-index"] = "true"
+    if "find-links" in table:
+        settings["find-links"] = " ".join(table["find-links"])
+    return settings
+
+
+def _uv_files(environment: Environment) -> list[Path]:
+    """Return uv's configuration files outside a project. A later one wins."""
+    if named := environment.get("UV_CONFIG_FILE"):
+        return [Path(named)]
+    if environment.get("UV_NO_CONFIG", "").lower() in TRUE:
+        return []
+    system = reversed(_system_directories(environment))
+    directories = (Path("/etc"), *system, _user_directory(environment))
+    return [directory / "uv/uv.toml" for directory in directories]
+
+
+def _system_directories(environment: Environment) -> list[Path]:
+    return [Path(each) for each in (environment.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")]
+
+
+def _user_directory(environment: Environment) -> Path:
+    return Path(environment.get("XDG_CONFIG_HOME") or _home(environment) / ".config")
+
+
+def _home(environment: Environment) -> Path:
+    return Path(environment.get("HOME") or os.path.expanduser("~"))
