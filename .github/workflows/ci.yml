@@ -32,10 +32,10 @@ jobs:
           - {python: "3.13", shard: 0}
           - {python: "3.14", shard: 0}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the upgrade tests install released commits
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$PWD"
@@ -46,7 +46,7 @@ jobs:
         env:
           PYTHON: /usr/local/bin/python3
           SHARD: ${{ matrix.shard && format('{0}/3', matrix.shard) || '' }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: reports-${{ matrix.python }}-${{ matrix.shard }}
@@ -57,23 +57,45 @@ jobs:
 
   # The README's two commands, as an ordinary user on the newest Python.
   fresh:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, ubuntu-26.04]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.15"
       - run: make demo PYTHON=python3
       - run: make clean
-      - run: CI= make test
+      - run: CI='' make test
+
+  # Both actions, with what each runner has. On Ubuntu 22.04, python3 is too old.
+  actions:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-22.04, ubuntu-24.04, ubuntu-24.04-arm, ubuntu-26.04]
+        action: [kind-action, rootless]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+      - if: matrix.action == 'kind-action'
+        uses: ./kind-action
+      - if: matrix.action == 'rootless'
+        uses: ./
+      - run: kubectl create deployment web --image=traefik/whoami
+      - run: kubectl rollout status deployment/web --timeout=3m
 
   macos:
     runs-on: macos-15
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
       - run: make clients test-macos PYTHON=python3 LANES=3
@@ -86,7 +108,7 @@ jobs:
       image: python:3.11-bookworm
       options: --privileged --init --volume /tmp
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"

@@ -12,7 +12,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Build the sdist, the wheel from it, and the site
         run: |
           make docs
@@ -28,7 +28,7 @@ jobs:
           cd "$RUNNER_TEMP"
           venv/bin/pybernetes up --runtime process
           venv/bin/pybernetes down --purge
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: pybernetes-${{ github.ref_name }}
           path: |

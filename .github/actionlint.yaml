@@ -1,0 +1,3 @@
+# A runner of GitHub's that actionlint 1.7.12 does not know.
+self-hosted-runner:
+  labels: [ubuntu-26.04]
