@@ -45,7 +45,9 @@ def install(directory: Path, settings: Settings) -> None:
     if not obstacle:
         try:
             install_with_uv(provide_uv(directory, settings), directory, settings)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError as error:
+            obstacle = f"uv cannot run: {error}"
+        except subprocess.CalledProcessError:
             obstacle = "uv has failed"  # its own message is on standard error
     if obstacle:
         print(f"Installing with pip, which is slower, because {obstacle}.", file=sys.stderr)
