@@ -83,7 +83,7 @@ def test_uv_installs_the_pinned_versions_and_what_a_start_imports_is_compiled(
 
 
 class EmptyIndex(Handler):
-    """It is also the proxy for every other host."""
+    """An index without packages, which is also the proxy for every other host."""
 
     def do_GET(self) -> None:
         client = self.headers["User-Agent"].partition("/")[0]
