@@ -240,6 +240,7 @@ bench-ratios: clients  ## measure and rewrite every figure of docs/performance.m
 	$(BENCH)kubernetes.py
 	$(BENCH)kubernetes.py --transports
 	$(BENCH)cluster.py
+	$(BENCH)actions.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(BENCH)copies.py
 	$(BENCH)idle.py --kube-apiserver '$(KUBE_APISERVER)'
@@ -272,6 +273,10 @@ bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_AP
 
 bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS and Traefik (as root)
 	for it in proxy ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
+
+.PHONY: bench-actions
+bench-actions: clients  ## time both GitHub actions from empty caches to a Ready pod, beside those of 0.4.0 (as root, 8 minutes)
+	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_actions.py
 
 .PHONY: bench-machines
 bench-machines: clients  ## measure joining, failover beside etcd, upgrades, memory and VXLAN on several machines (as root)
