@@ -124,7 +124,8 @@ def _names(arguments: argparse.Namespace) -> list[str]:
     names = []
     for tag in arguments.tag:
         with _explained(f"--tag {tag}"):
-            if (name := parse(tag)).digest:
+            name = parse(tag)
+            if name.digest:
                 raise ValueError("a name cannot have a digest")
             names.append(str(name))
     if not (names or archive_path(arguments)):

@@ -152,7 +152,7 @@ def _add_name(spec: ClusterSpec, runtime: str, loaded_name: str, alias: str) -> 
 def _warn_of_architecture(
     spec: ClusterSpec, runtime: str, name: str, report: Callable[[str], None]
 ) -> None:
-    """It is no error, because the kernel may have an emulator. `ctr` makes its own check."""
+    """Report an image of another architecture. With CRI, `ctr` makes its own check."""
     architecture = ""
     if runtime == "docker" and (in_docker := find_in_engine("docker", name)):
         architecture = in_docker.inspect("Architecture")

@@ -91,7 +91,7 @@ def choose(
 
 
 class _Offer(NamedTuple):
-    """One of several images with the same name."""
+    """An image that competes with others of the same name."""
 
     image: BuiltImage | EngineImage
     origin: str

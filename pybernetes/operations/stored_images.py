@@ -119,8 +119,9 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
     if store is not None:
         store.remove_incomplete()
         store.remove_nameless()
-        for entry in list(store.images()) if with_names else ():
-            store.remove(entry.image.id)
+        if with_names:
+            for entry in list(store.images()):
+                store.remove(entry.image.id)
     if user_images := built.open_user_images():
         user_images.remove_nameless()
     mounts = 0

@@ -117,7 +117,9 @@ def test_a_pod_sees_the_owners_of_a_loaded_image_and_of_one_that_is_built_on_it(
     data_dir = project.user.home / "data"
     if request.node.callspec.params["project"] != "root":
         create(data_dir, project.user.networks)
-    up = ("up", "--runtime=process", f"--owner={os.getpid()}", *["--full"] * is_full)
+    up = ["up", "--runtime=process", f"--owner={os.getpid()}"]
+    if is_full:
+        up.append("--full")
     setting = "PYBERNETES_IMAGE_STORE=" + ("private" if store == "private" else "")
     for command in (up, ("images",)):  # the first to use images chooses the store
         run(*project.prefix, setting, PYBERNETES, *command)
@@ -167,8 +169,10 @@ def test_load_delivers_the_last_build_of_a_name_and_no_cluster_loses_an_image(sh
                 # Some messages recur, so that a build comes from the cache.
                 message = last_built[name] = f"message {rng.randrange(4)}"
                 may_be_gone.discard(name)
-                shell.build(message, *[flags[cluster]] * (action == "build for"), name=name)
-                if action == "build for":
+                if action == "build":
+                    shell.build(message, name=name)
+                else:
+                    shell.build(message, flags[cluster], name=name)
                     in_clusters[cluster, name] = message
             case "load":
                 result = shell.attempt("load", flags[cluster], name)
