@@ -146,12 +146,18 @@ def _translated_escape(match: re.Match[str]) -> str:
         code = int(match["hex"], 16)
         if code > 0x10FFFF:
             raise RegexpError(_message("invalid escape sequence", match[0]))
-        return re.escape(chr(code))
+        return _literal(code)
     if match["octal"]:
-        return re.escape(chr(int(match["octal"], 8)))
+        return _literal(int(match["octal"], 8))
     if match["quoted"] is not None:
         return re.escape(match["quoted"])
     return match[0]
+
+
+def _literal(code: int) -> str:
+    """Return a pattern for one character. A bare digit or letter could become syntax."""
+    character = chr(code)
+    return rf"\x{code:02x}" if character.isascii() else character
 
 
 def _go_message(message: str, pattern: str) -> str:

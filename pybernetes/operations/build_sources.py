@@ -50,8 +50,8 @@ def _registry_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSo
         always_pull=always_pull,
         insecure_registries=insecure_registries,
         mirrors=parsed_mirrors,
-        docker_login=_registry_login(spec),
-        mirror_login=_docker_login(spec),
+        registry_login=_registry_login(spec),
+        mirror_login=_cluster_login(spec),
     )
 
 
@@ -60,12 +60,12 @@ def _split_variable(env: Mapping[str, str], name: str) -> list[str]:
 
 
 def _registry_login(spec: ClusterSpec | None) -> Path | None:
-    """Like `_docker_login`. But the logins of a kind config must not hide the user's."""
+    """Like `_cluster_login`. But the logins of a kind config must not hide the user's."""
     is_from_kind = spec is not None and Path(spec.docker_login).name == KIND_LOGINS
-    return _docker_login(None if is_from_kind else spec)
+    return _cluster_login(None if is_from_kind else spec)
 
 
-def _docker_login(spec: ClusterSpec | None) -> Path | None:
+def _cluster_login(spec: ClusterSpec | None) -> Path | None:
     """Return the file with the cluster's logins, or else with the user's, if it exists."""
     if spec and spec.docker_login:
         path = Path(spec.docker_login)

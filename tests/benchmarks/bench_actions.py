@@ -120,9 +120,8 @@ def measure(action: Callable[[Path], list[Step]], commit: str) -> Times:
         home = machine.directory
         export(commit, home / "action")
         (home / "image.tar").write_bytes(busybox_archive())
-        (
-            home / "bin"
-        ).mkdir()  # with the kubectl that `kind_action` asks for, so none is downloaded
+        # The runner has the kubectl that `kind_action` asks for, so none is downloaded.
+        (home / "bin").mkdir()
         (home / "bin/kubectl").symlink_to(shutil.which("kubectl"))
         machine.env = runner_environment(home)
         installation, *others = action(home / "action")

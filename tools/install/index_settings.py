@@ -27,8 +27,10 @@ UV_VARIABLES = {
     "retries": ("UV_HTTP_RETRIES",),
 }
 """uv's variables for each setting of pip. Flags would show passwords in the process list."""
-UV_FLAGS = {"find-links": "--find-links", "constraint": "--constraints"}
+UV_FLAGS = {"find-links": "--find-links"}
 UV_SWITCHES = {"no-index": "--no-index", "no-cache-dir": "--no-cache"}
+UV_OWN_INDEX_VARIABLES = ("UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL", "UV_OFFLINE")
+"""These would override the index that the user has given pip."""
 IRRELEVANT_TO_UV = {
     "break-system-packages",
     "cache-dir",
@@ -62,7 +64,9 @@ class Settings(NamedTuple):
 
 def read(environment: Environment) -> Settings:
     """Read the variables and files of both tools. Raises ValueError if a file is invalid."""
-    return Settings(_read_pip(environment), _read_uv(environment))
+    of_pip = _read_pip(environment)
+    of_uv = {} if "index-url" in of_pip else _read_uv(environment)
+    return Settings(of_pip, of_uv)
 
 
 def obstacle_to_uv(settings: Settings) -> str:
@@ -72,6 +76,8 @@ def obstacle_to_uv(settings: Settings) -> str:
     known = {*UV_VARIABLES, *UV_FLAGS, *UV_SWITCHES, *IRRELEVANT_TO_UV}
     if unknown := sorted(settings.of_pip.keys() - known):
         return f"only pip has these settings: {', '.join(unknown)}"
+    if "@" in settings.of_pip.get("find-links", ""):
+        return "uv would show the login in find-links in the process list"
     return ""
 
 
@@ -94,7 +100,13 @@ def uv_environment(settings: Settings, environment: Environment) -> dict[str, st
     """Return the environment in which uv has pip's settings, before its own."""
     variables = dict(environment)
     variables.setdefault("UV_SYSTEM_CERTS", "true")  # pip trusts the system's CAs
-    for name in ("CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE"):
+    if "index-url" in settings.of_pip:
+        for name in (*UV_OWN_INDEX_VARIABLES, "UV_CONFIG_FILE"):
+            variables.pop(name, None)
+        variables["UV_NO_CONFIG"] = "true"
+    elif environment.get("UV_CONFIG_FILE"):  # uv runs in another directory
+        variables["UV_CONFIG_FILE"] = os.path.abspath(environment["UV_CONFIG_FILE"])
+    for name in ("SSL_CERT_FILE", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE"):
         if environment.get(name):
             variables["SSL_CERT_FILE"] = os.path.abspath(environment[name])
     if "extra-index-url" in settings.of_pip:
@@ -174,12 +186,19 @@ def _read_uv(environment: Environment) -> dict[str, str]:
         settings |= _from_uv_table(document)
         settings |= _from_uv_table(document.get("pip", {}))
     if index := environment.get("UV_DEFAULT_INDEX") or environment.get("UV_INDEX_URL"):
-        name, _, url = index.partition("=")
-        is_named = ":" not in name and url != ""
-        settings["index-url"] = url if is_named else index
+        settings["index-url"] = _without_name(index)
+    elif further_indexes := environment.get("UV_INDEX", "").split():
+        settings.setdefault("index-url", _without_name(further_indexes[0]))
     if environment.get("UV_OFFLINE", "").lower() in TRUE:
         settings["no-index"] = "true"
     return settings
+
+
+def _without_name(index: str) -> str:
+    """Return the URL of an index that may be written as NAME=URL."""
+    name, _, url = index.partition("=")
+    is_named = ":" not in name and url != ""
+    return url if is_named else index
 
 
 def _from_uv_table(table: dict[str, Any]) -> dict[str, str]:
@@ -189,6 +208,8 @@ def _from_uv_table(table: dict[str, Any]) -> dict[str, str]:
     for index in table.get("index", ()):
         if index.get("default"):
             settings["index-url"] = index["url"]
+        elif not index.get("explicit"):  # uv asks it before PyPI
+            settings.setdefault("index-url", index["url"])
     if table.get("no-index") or table.get("offline"):
         settings["no-index"] = "true"
     if "find-links" in table:

@@ -51,7 +51,10 @@ def install(directory: Path, settings: Settings) -> None:
             obstacle = "uv has failed"  # its own message is on standard error
     if obstacle:
         print(f"Installing with pip, which is slower, because {obstacle}.", file=sys.stderr)
-        install_with_pip(directory, settings, "--constraint", CONSTRAINTS, ROOT)
+        if "constraint" in settings.of_pip:  # ours would contradict the user's
+            install_with_pip(directory, settings, ROOT)
+        else:
+            install_with_pip(directory, settings, "--constraint", CONSTRAINTS, ROOT)
 
 
 def provide_uv(directory: Path, settings: Settings) -> Path:

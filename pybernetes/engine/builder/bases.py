@@ -47,7 +47,7 @@ class ImageSources:
     insecure_registries: Sequence[str] = ()
     mirrors: Sequence[tuple[str, str]] = ()
     """Pairs of a registry and the address of its mirror."""
-    docker_login: Path | None = None
+    registry_login: Path | None = None
     """Docker's config.json."""
     mirror_login: Path | None = None
     """Such a file with the mirrors' logins."""
@@ -157,8 +157,8 @@ class BaseImages:
 
         self._progress.show(f"pulling {reference}")
         logins: Sequence[Login] = ()
-        if self._sources.docker_login:
-            logins, problem = await DockerLogin(self._sources.docker_login).find(reference)
+        if self._sources.registry_login:
+            logins, problem = await DockerLogin(self._sources.registry_login).find(reference)
             if problem:
                 self._progress.show(f"warning: pulling without a login: {problem}")
         puller = Puller(

@@ -8,7 +8,7 @@ from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError
 
 S3 = "s3://"
-MISSING_EXTRA = "S3 needs an optional extra: pip install 'pybernetes[s3]'"
+MISSING_EXTRA = "S3 needs an optional extra: install boto3 into the virtualenv of Pybernetes"
 
 
 def parse(text: str) -> str:

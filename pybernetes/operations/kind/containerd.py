@@ -57,7 +57,8 @@ def _add_mirror(registries: Registries, registry: str, endpoint: str) -> None:
     """Add an endpoint. Its path, if it has one, is the API's root as it stands."""
     try:
         mirror = mirrors.parse(endpoint)
-        literal = mirrors.parse(f"{endpoint}?{mirrors.OVERRIDE_PATH}")
+        suffix = f"?{mirrors.OVERRIDE_PATH}"
+        literal = mirrors.parse(endpoint.removesuffix(suffix) + suffix)
     except ValueError as error:
         raise ValueError(f"the mirror {mirrors.without_login(endpoint)}: {error}") from None
     if literal.api_root in ("", f"/{mirrors.API_VERSION}"):
@@ -65,7 +66,7 @@ def _add_mirror(registries: Registries, registry: str, endpoint: str) -> None:
     elif literal.api_root == mirror.api_root:
         address = mirror.host + mirror.api_root
     else:
-        address = f"{mirror.host}{literal.api_root}?{mirrors.OVERRIDE_PATH}"
+        address = f"{mirror.host}{literal.api_root}{suffix}"
     registries.mirrors.append(f"{registry}={address}")
     if mirror.user:  # the address is stored in cluster.json, which must have no password
         registries.auths[mirror.host] = {"username": mirror.user, "password": mirror.password}

@@ -276,5 +276,5 @@ def test_up_rejects_an_invalid_backup_schedule(tmp_path):
     result = subprocess.run(
         (sys.executable, "-c", without_boto3, *up), capture_output=True, text=True, check=True
     )
-    assert "pip install 'pybernetes[s3]'" in result.stderr
+    assert "install boto3 into the virtualenv" in result.stderr
     assert not cluster.data_dir.exists()

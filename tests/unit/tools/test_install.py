@@ -65,12 +65,17 @@ def test_the_same_files_are_read_as_by_pip(index_settings, tmp_path: Path, named
         ({}, {"UV_DEFAULT_INDEX": f"company={MIRROR}"}, MIRROR),
         ({".config/uv/uv.toml": f"[[index]]\nurl='{MIRROR}'\ndefault=true"}, {}, MIRROR),
         ({"system/uv/uv.toml": f"[pip]\nindex-url='{MIRROR}'"}, {}, MIRROR),
+        ({}, {"UV_INDEX": f"company={MIRROR} other"}, MIRROR),
+        ({".config/uv/uv.toml": f"[[index]]\nurl='{MIRROR}'"}, {}, MIRROR),
+        ({}, {"PIP_INDEX_URL": MIRROR, "UV_OFFLINE": "1"}, MIRROR),
         ({}, {"PIP_NO_INDEX": "1"}, None),
         ({}, {"UV_OFFLINE": "1"}, None),
     ],
 )
 def test_the_index_of_either_tool_is_used(index_settings, tmp_path, files, variables, index):
-    env = write(tmp_path, files) | variables | {"PIP_CONFIG_FILE": f"{tmp_path}/pip.conf"}
+    # /dev/null also hides the host's /etc/pip.conf.
+    pip_file = f"{tmp_path}/pip.conf" if "pip.conf" in files else "/dev/null"
+    env = write(tmp_path, files) | variables | {"PIP_CONFIG_FILE": pip_file}
     settings = index_settings.read(env)
     assert index_settings.index_url(settings) == index
     for_pip = index_settings.pip_environment(settings, {})
@@ -93,6 +98,22 @@ def test_uv_gets_the_settings_of_pip(index_settings, tmp_path, monkeypatch) -> N
     assert index_settings.uv_flags(settings) == [f"--find-links={tmp_path}", "--no-index"]
 
 
+def test_uvs_own_indexes_do_not_override_that_of_pip(index_settings) -> None:
+    settings = index_settings.Settings({"index-url": MIRROR}, {})
+    assert index_settings.uv_environment(settings, {"UV_INDEX": "other", "UV_OFFLINE": "1"}) == {
+        "UV_DEFAULT_INDEX": MIRROR,
+        "UV_NO_CONFIG": "true",
+        "UV_SYSTEM_CERTS": "true",
+    }
+
+
+@pytest.mark.parametrize("of_pip", [{"constraint": "a.txt"}, {"find-links": "https://jo:secret@a"}])
+def test_constraints_and_links_with_a_login_need_pip(index_settings, of_pip) -> None:
+    obstacle = index_settings.obstacle_to_uv(index_settings.Settings(of_pip, {}))
+    assert next(iter(of_pip)) in obstacle
+    assert "secret" not in obstacle
+
+
 def test_a_setting_that_uv_would_ignore_needs_pip(index_settings) -> None:
     settings = index_settings.Settings({"break-system-packages": "1", "no-binary": "grpcio"}, {})
     assert index_settings.obstacle_to_uv(settings) == "only pip has these settings: no-binary"
@@ -112,8 +133,9 @@ class Index(Handler):
 
 
 @pytest.fixture
-def index(index_settings, tmp_path):
+def index(index_settings, tmp_path, monkeypatch):
     """An index with a CA of its own, and uv 1.2 in it."""
+    monkeypatch.setenv("no_proxy", "*")
     wheel = io.BytesIO()
     with zipfile.ZipFile(wheel, "w") as archive:
         archive.writestr("uv-1.2.data/scripts/uv", PROGRAM)

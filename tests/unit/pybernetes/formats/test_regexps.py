@@ -80,3 +80,8 @@ def test_a_pattern_fits_if_its_program_does() -> None:
 def test_an_invalid_pattern_is_not_logged(capfd: pytest.CaptureFixture[str]) -> None:
     assert not regexps.fits("(", 8 << 10)
     assert capfd.readouterr().err == ""
+
+
+@pytest.mark.parametrize("pattern", [r"a{\062}", r"a{\x{32}}"])
+def test_an_escaped_digit_is_no_repeat_count(pattern):
+    assert regexps.compile(pattern).search("aa a{2}")[0] == "a{2}"
