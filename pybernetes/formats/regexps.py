@@ -1,6 +1,6 @@
 r"""Go-compatible regular expressions: no look-around, and linear matching time.
 
-Go's package is modelled on RE2; syntax that differs between Go, RE2 and its Python bindings is
+Go's package is modelled on RE2; syntax that differs between Go, RE2 and its Python binding is
 translated. `$` matches only the end of the text, and `\d`, `\w` and `\s` are ASCII. Source:
 https://pkg.go.dev/regexp/syntax.
 """
@@ -14,8 +14,8 @@ from typing import Any, Final, Protocol
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
 
-from . import re2_bindings
-from .re2_bindings import Re2Error
+from . import pyre2
+from .pyre2 import Re2Error
 
 _PROGRAM_BYTES: Final = (8 << 10, 64 << 10, 1 << 20, 8 << 20)
 """Size classes of compiled patterns, up to RE2's limit."""
@@ -29,7 +29,7 @@ _CLASS_MEMBER: Final = r"\[:\^?[a-z]++:\]|\\Q.*?(?:\\E|\Z)|\\.|[^\]]"
 _CLASS: Final = rf"(?P<class>\[\^?+\]?+(?:{_CLASS_MEMBER})*+)(?P<closed>\])?"
 _GROUP: Final = r"\(\?(?:P?<(?P<name>\w++)>|(?P<behind><[=!]))"
 _TOKEN: Final = re.compile(f"{_ESCAPE.pattern}|{_CLASS}|{_GROUP}", re.DOTALL)
-"""The syntax that Go and the two bindings do not all treat alike."""
+"""The syntax that Go and pyre2 do not treat alike."""
 _GO_MESSAGES: Final = {
     "bad repetition operator": "invalid nested repetition operator",
     "invalid named capture group": "invalid named capture",
@@ -56,7 +56,7 @@ class Regexp(Protocol):
         ...
 
     def finditer(self, text: str) -> Any:
-        """Return every match. The bindings repeat some empty ones: use `matches`."""
+        """Return every match. pyre2 repeats some empty ones: use `matches`."""
         ...
 
 
@@ -87,7 +87,7 @@ def fits(pattern: str, bytes_max: int) -> bool:
     The time to match one character grows with the size of the compiled program.
     """
     try:
-        re2_bindings.compile(_TOKEN.sub(_translated, pattern), bytes_max)
+        pyre2.compile(_TOKEN.sub(_translated, pattern), bytes_max)
     except Re2Error:
         return False
     return True
@@ -99,7 +99,7 @@ def _compile(pattern: str) -> Regexp | _CompileError:
     except RegexpError as error:
         return _CompileError(str(error))
     try:
-        compiled: Regexp = re2_bindings.compile(translated)
+        compiled: Regexp = pyre2.compile(translated)
         return compiled
     except Re2Error as error:
         return _CompileError(_go_message(str(error), pattern))
@@ -132,7 +132,7 @@ def _translated(token: re.Match[str]) -> str:
 
 
 def _translated_in_class(match: re.Match[str]) -> str:
-    if match[0] == r"\b":  # Go and google-re2 refuse it, but a stored CRD may have it
+    if match[0] == r"\b":  # Go refuses it, but a stored CRD may have it
         return r"\x08"
     return _translated_escape(match)
 

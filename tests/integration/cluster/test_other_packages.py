@@ -20,27 +20,12 @@ REGEXP_TESTS = (
     "unit/pybernetes/formats/test_coredns.py",
     "unit/services/proxy/core/gateway/test_routing.py",
 )
-GENERATED_PATTERNS = r'''
-import random
-
-from pybernetes.cel.libraries.patterns import find_all
+BOTH_MODULES = """
 from pybernetes.formats import regexps
-
-PIECES = r"""
-a b é 0 . ^ $ ( ) (?: (?i) (?s) (?m) (?P<n> (?<m> (?<= (?= (?P<é> [ ] [^ - * + ? | {2} { } \d \W \s
-\b \A \z \0 \01 \8 \n \x41 \x{e9} \p{Greek} \Q \E \. \] \\ [:alpha:] \e
-""".split()
-generator = random.Random(1)
-for _ in range(20_000):
-    pattern = "".join(generator.choices(PIECES, k=generator.randint(1, 5)))
-    try:
-        groups = regexps.compile(pattern).groups
-    except regexps.RegexpError as error:
-        print(ascii((pattern, error)))
-    else:
-        found = [find_all(text, pattern) for text in ("", "ab é0", "A\n.]b\1\b", "éa")]
-        print(ascii((pattern, groups, found)))
-'''
+ours = regexps.compile("a+").search("baa")[0]
+import re2
+print(ours, re2.compile("b+").search("baa")[0], re2.__file__)
+"""
 
 
 def environment_with(requirement: str, directory: Path) -> dict[str, str]:
@@ -58,13 +43,12 @@ def run_tests(paths: tuple[str, ...], env: dict[str, str], directory: Path) -> N
     run(sys.executable, "-m", "pytest", *options, *tests, env=env, timeout_s=TIMEOUT_S)
 
 
-def test_google_re2_gives_the_results_of_pyre2(tmp_path: Path) -> None:
+def test_google_re2_and_our_patterns_work_in_one_process(tmp_path: Path) -> None:
     env = environment_with("google-re2", tmp_path)
-    source = run(sys.executable, "-c", "import re2; print(re2.__file__)", env=env)
-    assert source == f"{tmp_path}/site/re2/__init__.py\n"
+    for first_import in ("", "import re2"):
+        output = run(sys.executable, "-c", first_import + BOTH_MODULES, env=env)
+        assert output == f"aa b {tmp_path}/site/re2/__init__.py\n"
     run_tests(REGEXP_TESTS, env, tmp_path)
-    command = (sys.executable, "-c", GENERATED_PATTERNS)
-    assert run(*command, env=env).splitlines() == run(*command).splitlines()
 
 
 def test_libpass_checks_passwords_as_passlib_does(tmp_path: Path) -> None:

@@ -1,5 +1,8 @@
 """Go-compatible regular expressions."""
 
+import subprocess
+import sys
+
 import pytest
 
 from pybernetes.formats import regexps
@@ -85,3 +88,14 @@ def test_an_invalid_pattern_is_not_logged(capfd: pytest.CaptureFixture[str]) -> 
 @pytest.mark.parametrize("pattern", [r"a{\062}", r"a{\x{32}}"])
 def test_an_escaped_digit_is_no_repeat_count(pattern):
     assert regexps.compile(pattern).search("aa a{2}")[0] == "a{2}"
+
+
+def test_a_package_that_hides_pyre2_stays_the_users(tmp_path):
+    (tmp_path / "re2").mkdir()
+    (tmp_path / "re2/__init__.py").write_text("OWNER = 'user'")
+    program = (
+        "from pybernetes.formats import regexps\n"
+        "print(regexps.compile('a+').search('baa')[0], __import__('re2').OWNER)"
+    )
+    output = subprocess.check_output((sys.executable, "-c", program), cwd=tmp_path, text=True)
+    assert output == "aa user\n"
