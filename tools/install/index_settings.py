@@ -27,7 +27,7 @@ UV_VARIABLES = {
     "retries": ("UV_HTTP_RETRIES",),
 }
 """uv's variables for each setting of pip. Flags would show passwords in the process list."""
-UV_FLAGS = {"find-links": "--find-links"}
+UV_FLAGS = {"find-links": "--find-links", "constraint": "--constraints"}
 UV_SWITCHES = {"no-index": "--no-index", "no-cache-dir": "--no-cache"}
 UV_OWN_INDEX_VARIABLES = ("UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL", "UV_OFFLINE")
 """These would override the index that the user has given pip."""
@@ -76,8 +76,9 @@ def obstacle_to_uv(settings: Settings) -> str:
     known = {*UV_VARIABLES, *UV_FLAGS, *UV_SWITCHES, *IRRELEVANT_TO_UV}
     if unknown := sorted(settings.of_pip.keys() - known):
         return f"only pip has these settings: {', '.join(unknown)}"
-    if "@" in settings.of_pip.get("find-links", ""):
-        return "uv would show the login in find-links in the process list"
+    for name in UV_FLAGS:
+        if "@" in settings.of_pip.get(name, ""):
+            return f"uv would show the login of {name} in the process list"
     return ""
 
 

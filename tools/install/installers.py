@@ -51,7 +51,7 @@ def install(directory: Path, settings: Settings) -> None:
             obstacle = "uv has failed"  # its own message is on standard error
     if obstacle:
         print(f"Installing with pip, which is slower, because {obstacle}.", file=sys.stderr)
-        if "constraint" in settings.of_pip:  # ours would contradict the user's
+        if "constraint" in settings.of_pip:  # uv may have failed because ours contradict them
             install_with_pip(directory, settings, ROOT)
         else:
             install_with_pip(directory, settings, "--constraint", CONSTRAINTS, ROOT)

@@ -72,20 +72,22 @@ def _holders(
     wanted = _ports(run.container)
     for node in _neighbors(inquiry, run.pod.spec.node_name):
         for pod in inquiry.snapshot.pods_on(node):
-            listen_apart = _knows_node_ip(run.pod) and _knows_node_ip(pod)
+            listen_apart = _is_given_node_ip(run.pod) and _is_given_node_ip(pod)
             if pod.spec.host_network and not listen_apart:
                 shared = wanted & _ports_held_at(pod, end)
                 yield from ((port, Ref.of(pod), node) for port in shared)
 
 
-def _knows_node_ip(pod: Pod) -> bool:
-    """Return whether a pod may have followed the advice. Then only its log can show a conflict."""
-    sources = (each.value_from for container in pod.spec.containers for each in container.env)
-    return any(
-        source.field_ref.field_path == "status.hostIP"
-        for source in sources
-        if source and source.field_ref
-    )
+def _is_given_node_ip(pod: Pod) -> bool:
+    """Return whether a command line has the node's IP. Then only a log can show a conflict."""
+    for container in pod.spec.containers:
+        command_line = " ".join((*container.command, *container.args))
+        for variable in container.env:
+            field_ref = variable.value_from and variable.value_from.field_ref
+            is_node_ip = field_ref and field_ref.field_path == "status.hostIP"
+            if is_node_ip and variable.name in command_line:
+                return True
+    return False
 
 
 def _ports_held_at(pod: Pod, end: ContainerStateTerminated) -> set[Port]:

@@ -267,7 +267,7 @@ def cluster(tmp_path_factory):
 
 
 def command_of(step: str) -> str:
-    return re.search(r": ((kubectl|pybernetes|sh|echo) .*)", step)[1]
+    return re.search(r": ((kubectl|\S*pybernetes|sh|echo) .*)", step)[1]
 
 
 def findings(cluster, namespace: str) -> list[dict]:

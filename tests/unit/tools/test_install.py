@@ -107,11 +107,11 @@ def test_uvs_own_indexes_do_not_override_that_of_pip(index_settings) -> None:
     }
 
 
-@pytest.mark.parametrize("of_pip", [{"constraint": "a.txt"}, {"find-links": "https://jo:secret@a"}])
-def test_constraints_and_links_with_a_login_need_pip(index_settings, of_pip) -> None:
-    obstacle = index_settings.obstacle_to_uv(index_settings.Settings(of_pip, {}))
-    assert next(iter(of_pip)) in obstacle
-    assert "secret" not in obstacle
+@pytest.mark.parametrize("name", ["constraint", "find-links"])
+def test_a_login_that_uv_would_get_in_a_flag_needs_pip(index_settings, name) -> None:
+    settings = index_settings.Settings({name: "https://jo:secret@mirror.test"}, {})
+    obstacle = index_settings.obstacle_to_uv(settings)
+    assert obstacle == f"uv would show the login of {name} in the process list"
 
 
 def test_a_setting_that_uv_would_ignore_needs_pip(index_settings) -> None:

@@ -19,11 +19,11 @@ def add_node(scene, name, boot="boot", address="192.0.2.1"):
     scene.add("Node", name, status=status)
 
 
-def add_pod(scene, number, status=None, port=9100, protocol="TCP", has_host_network=True, env=()):
+def add_pod(scene, number, status=None, port=9100, protocol="TCP", has_host_network=True, **more):
     scene.pod(
         f"exporter-{number}",
         status,
-        container={"ports": [{"containerPort": port, "protocol": protocol}], "env": list(env)},
+        container={"ports": [{"containerPort": port, "protocol": protocol}], **more},
         spec={"nodeName": f"node-{number}", "hostNetwork": has_host_network},
     )
 
@@ -44,12 +44,14 @@ def test_the_pod_that_has_the_port_is_named():
     assert with_log(finding, IN_USE).steps == finding.steps
 
 
-def test_pods_that_know_their_nodes_ip_are_blamed_only_by_their_log():
+def test_pods_that_listen_on_their_nodes_ip_are_blamed_only_by_their_log():
     env = [{"name": "HOST_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIP"}}}]
-    [finding] = findings(crashing(), env=env, other={"env": env})
+    own_address = {"env": env, "args": ["--listen=$(HOST_IP):9100"]}
+    [finding] = findings(crashing(), other=own_address, **own_address)
     assert brief([finding]) == CRASHES
     assert "share its ports" in with_log(finding, IN_USE).evidence[-1]
-    assert brief(findings(crashing(), env=env)) == SHARED  # the old pod of a rollout
+    assert brief(findings(crashing(), **own_address)) == SHARED  # the old pod of a rollout
+    assert brief(findings(crashing(), env=env, other={"env": env})) == SHARED
 
 
 def test_a_pod_that_looks_ready_after_one_restart_is_reported():
