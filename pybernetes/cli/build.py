@@ -93,10 +93,10 @@ def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str])
             check_target_platforms(platforms)
         except ValueError as error:
             raise ClusterError(str(error)) from error
-    if not (context := data_dirs.expand(arguments.context)).is_dir():
+    context = data_dirs.expand(arguments.context)
+    if not context.is_dir():
         raise ClusterError(f"the context {arguments.context} is not a directory")
-    found = (context / each for each in NAMES if (context / each).exists())
-    file = data_dirs.expand(arguments.file) if arguments.file else next(found, context / NAMES[0])
+    file = data_dirs.expand(arguments.file) if arguments.file else _default_dockerfile(context)
     id_file = _writable_file("--iidfile", arguments.iidfile) if arguments.iidfile else None
     for warning in docker_flags.warnings(arguments):
         _report(warning)
@@ -107,7 +107,8 @@ def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str])
             job = BuildJob(request=request, names=names, always_pull=arguments.pull, report=report)
             image_id = build(job)
     except BuildError as error:
-        raise ClusterError(f"{file}{f':{error.line}' if error.line else ''}: {error}") from error
+        place = f"{file}:{error.line}" if error.line else file
+        raise ClusterError(f"{place}: {error}") from error
     if id_file:
         id_file.write_text(image_id)
     if docker_flags.is_quiet(arguments):
@@ -115,6 +116,12 @@ def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str])
     else:
         built = ", ".join(names) or archive_path(arguments)
         print(f"Built {built} in {time.monotonic() - started_s:.1f} s")
+
+
+def _default_dockerfile(context: Path) -> Path:
+    """Return the first of the usual files that exists, or else the most usual one."""
+    candidates = [context / name for name in NAMES]
+    return next(filter(Path.exists, candidates), candidates[0])
 
 
 def _names(arguments: argparse.Namespace) -> list[str]:
@@ -135,7 +142,7 @@ def _names(arguments: argparse.Namespace) -> list[str]:
 
 @contextmanager
 def _output(*, is_quiet: bool) -> Iterator[Callable[[str], None]]:
-    """Yield what takes a build's output. A quiet build shows the end of it after a failure."""
+    """Yield a function that takes each line of output. A quiet build prints only on failure."""
     from pybernetes.engine.builder.core.errors import BuildError
 
     if not is_quiet:

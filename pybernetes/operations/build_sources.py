@@ -60,16 +60,26 @@ def _split_variable(env: Mapping[str, str], name: str) -> list[str]:
 
 
 def _registry_login(spec: ClusterSpec | None) -> Path | None:
-    """Like `_cluster_login`. But the logins of a kind config must not hide the user's."""
-    is_from_kind = spec is not None and Path(spec.docker_login).name == KIND_LOGINS
-    return _cluster_login(None if is_from_kind else spec)
+    """Return the file with the logins for registries.
+
+    A kind config's logins are meant for the nodes, so they must not hide the user's.
+    """
+    if spec and Path(spec.docker_login).name == KIND_LOGINS:
+        return _user_login()
+    return _cluster_login(spec)
 
 
 def _cluster_login(spec: ClusterSpec | None) -> Path | None:
     """Return the file with the cluster's logins, or else with the user's, if it exists."""
     if spec and spec.docker_login:
-        path = Path(spec.docker_login)
-    else:
-        directory = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
-        path = Path(directory, "config.json")
+        return _if_exists(Path(spec.docker_login))
+    return _user_login()
+
+
+def _user_login() -> Path | None:
+    directory = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
+    return _if_exists(Path(directory, "config.json"))
+
+
+def _if_exists(path: Path) -> Path | None:
     return path if os.path.exists(path) else None

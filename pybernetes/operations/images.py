@@ -67,6 +67,7 @@ def load_image(
 
 
 def _means_archive(source: str, runtime: str) -> bool:
+    """Return whether a source is an archive. On Docker, an image of that name comes first."""
     if runtime == "docker" and find_in_engine("docker", source):
         return False
     return local_images.is_archive(expand(source))
@@ -97,7 +98,8 @@ def _share_layers(spec: ClusterSpec, built: BuiltImage, name: str) -> bool:
     """Give a cluster a built image without a copy; False if it cannot use those layers."""
     store = Store(spec.image_store)
     store.open()
-    if store.layers.path != built.store.layers.path or not _suits(spec, built.image.layers):
+    has_same_layer_store = store.layers.path == built.store.layers.path
+    if not (has_same_layer_store and _can_use_layers(spec, built.image.layers)):
         return False
     image = replace(built.image, built_at=None)
     with ExitStack() as locks:  # until the image has a name, only the locks keep its layers
@@ -113,8 +115,8 @@ def _share_layers(spec: ClusterSpec, built: BuiltImage, name: str) -> bool:
     return True
 
 
-def _suits(spec: ClusterSpec, layers: tuple[str, ...]) -> bool:
-    """Return whether these layers keep their owners as those that a cluster's nodes unpack."""
+def _can_use_layers(spec: ClusterSpec, layers: tuple[str, ...]) -> bool:
+    """Return whether these layers record owners in the same way as a cluster's own layers."""
     owners = detect_owner_keeping()
     needs_owners = host_isolation.has_real_ids(spec) and not owners.are_recorded
     return all(

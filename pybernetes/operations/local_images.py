@@ -73,7 +73,8 @@ def choose(
     for engine in ENGINES:
         if in_engine := find_in_engine(engine, name):
             candidates.append(in_engine)
-            if not is_for_docker:  # otherwise Docker's may be an earlier load of Podman's
+            # For a cluster on Docker, Docker's image may be only an earlier load of Podman's.
+            if not is_for_docker:
                 break
     try:
         if built_image := _find_built(name, spec):
@@ -134,7 +135,7 @@ def find_in_engine(engine: str, name: str) -> EngineImage | None:
 
 
 def is_archive(path: Path) -> bool:
-    """Return whether a path may be an archive, unlike the context of an image with its name."""
+    """Return whether a path may be an archive. A directory without an image's index is not."""
     if path.is_dir():
         return (path / archives.OCI_INDEX).exists() or (path / archives.DOCKER_LIST).exists()
     return path.exists()

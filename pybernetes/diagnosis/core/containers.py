@@ -80,8 +80,8 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
 
 
 def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
-    """Return why a container terminated."""
-    cause = _ended(inquiry, run, end)
+    """Return why a container terminated, and say so if its image is for another architecture."""
+    cause = _cause_of_exit(inquiry, run, end)
     mismatch = run_events.message(
         inquiry, run.pod, run.container.name, end.started_at, "ImageArchitectureMismatch"
     )
@@ -91,7 +91,7 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     return cause._replace(evidence=[f"{mismatch}.", *cause.evidence], next=steps.say(advice))
 
 
-def _ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
+def _cause_of_exit(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     pod, container, status, _ = run
     if end.reason in _START_REASONS:
         return _cannot_start(inquiry, run, "RunContainerError", end.message)

@@ -99,7 +99,7 @@ class BaseImages:
         user_store = self._sources.user
         if user_store and (user_image := user_store.find(name)):
             return await self._lock_user_image(user_store, user_image)
-        if user_store and user_store.has_name(name):
+        if user_store and user_store.has_name(name):  # the name is known, but a layer is gone
             raise ImageError(DAMAGED)
         for pulled in (self._store.find(name), cluster_image):
             if pulled and await self._lock_unless_outdated(pulled):
@@ -113,6 +113,7 @@ class BaseImages:
         return image
 
     async def _lock_user_image(self, user_store: Store, image: StoredImage) -> StoredImage | None:
+        """Lock one of the user's images, or a copy if this build cannot use its layers."""
         has_same_layer_store = user_store.layers.path == self._store.layers.path
         if has_same_layer_store and not self._store.is_outdated(image.layers[0]):
             return await self._lock_irreplaceable(image)

@@ -14,7 +14,7 @@ from .references import Reference
 ANY_REGISTRY = "*"
 API_VERSION = "v2"
 OVERRIDE_PATH = "override_path"
-"""As the query of an address, it says that the path is the API's root although it has no `v2`."""
+"""An address that ends in `?override_path` keeps its path as the API's root, without a `/v2`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

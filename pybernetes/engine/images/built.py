@@ -22,6 +22,7 @@ from .layer_store import BUILDS, LayerStore
 from .store import Store, StoredImage
 
 DAMAGED = "its layers are damaged; load or build it again"
+"""The error for an image that has lost a layer, and that no pull can replace."""
 CLUSTER_BUILDS_MAX = 200
 """How many images of clusters are remembered; each build reads all their records."""
 
